@@ -4,7 +4,12 @@ import type { Gossip } from '../../protocol/core/ports/gossip.ts';
 import { condensedFlows, type Flow, type FlowShares, loadOf, totalOf } from '../../protocol/demand/flows.ts';
 import type { HealthVerdict } from '../../protocol/routing/health.ts';
 import { ASSUMED_CAPACITY } from '../../protocol/routing/load-meter.ts';
-import { type LoadReport, REPORTED_MAX, ROUTING_TOPIC, type RoutingReport } from '../../protocol/routing/report.ts';
+import {
+  type LoadReport,
+  REPORTED_MAX,
+  ROUTING_TOPIC,
+  type RoutingReport,
+} from '../../protocol/routing/report.ts';
 import { type Handover, Steering } from '../../protocol/routing/steering.ts';
 import { RoutingTable } from '../../protocol/routing/table.ts';
 import { OwnAudience } from '../../protocol/sites/audience.ts';

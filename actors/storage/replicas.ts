@@ -288,6 +288,11 @@ export class ReplicaStore implements ReplicaIndex {
     return this.#entries.deleteWhere(matchesRecord, (id) => this.commit(this.catalogue.drop(id)));
   }
 
+  /** See `Entries.compact`. */
+  compact(): Promise<void> {
+    return this.#entries.compact();
+  }
+
   get shared(): SharedEntries {
     return this.#entries.shared;
   }

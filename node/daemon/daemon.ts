@@ -54,6 +54,7 @@ import { isOfEarlierRelease, refuseNewer } from './migrations/formats.ts';
 import { migrateIndexes } from './migrations/indexes.ts';
 import { formerPeers } from './migrations/peers.ts';
 import { adoptStandalone } from './migrations/standalone.ts';
+import { eraseTainted } from './migrations/tainted.ts';
 import { checkFormat, migrate } from './migrations/upgrade.ts';
 import { answerOperator } from './operator-calls.ts';
 import { type Origins, openOrigins } from './origins.ts';
@@ -172,6 +173,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     onClose,
     failed,
   });
+  void eraseTainted(pop.store, world);
   answerOperator(operatorHandler, pop, identity);
   const reread = () => void pop.operator.reread();
   process.on('SIGHUP', reread);

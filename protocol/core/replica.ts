@@ -110,8 +110,8 @@ export interface Replica {
   readonly rules: number;
 }
 
-/** Edition of the rules by which this release decides what may be shared. 0.3.0 has written 1, and older releases 0. */
-export const SHARING_RULES = 2;
+/** Edition of the rules by which this release decides what may be shared. 0.4.0 has written 2, 0.3.0 1, and older ones 0. */
+export const SHARING_RULES = 3;
 
 /**
  * Why a replica was stored: a client requested it, another PoP reported a burst (`speculative`), or it was replicated

@@ -338,14 +338,18 @@ const REPLICA_PROTOCOL_10 = {
   reply: repliesCodec(REPLICA_OFFER, true),
 };
 
+/** Has the messages of version 10. A PoP that speaks it offers only replicas that satisfy edition 3 of `SHARING_RULES`. */
+const REPLICA_PROTOCOL_11 = { ...REPLICA_PROTOCOL_10, id: '/presage/replica/11' };
+
 /** Returns the edition of `SHARING_RULES` that the offers of a PoP satisfy. */
 export const sharingRulesOf = (speaks: (protocol: typeof REPLICA_PROTOCOL_9) => boolean): number =>
-  [REPLICA_PROTOCOL_9, REPLICA_PROTOCOL_10].findLastIndex(speaks) + 1;
+  [REPLICA_PROTOCOL_9, REPLICA_PROTOCOL_10, REPLICA_PROTOCOL_11].findLastIndex(speaks) + 1;
 
 /** Metadata of replicas, and their bodies or how to fetch them. */
 export const REPLICA_PROTOCOL = streamProtocol({
-  ...REPLICA_PROTOCOL_10,
+  ...REPLICA_PROTOCOL_11,
   older: [
+    REPLICA_PROTOCOL_10,
     REPLICA_PROTOCOL_9,
     { ...REPLICA_PROTOCOL_9, id: '/presage/replica/8' },
     {

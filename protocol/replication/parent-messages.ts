@@ -157,10 +157,13 @@ function requestOf(row: v.InferOutput<typeof requestSchema>): ChildRequest {
   };
 }
 
-/** Streams the response to a miss from the cache of a parent. Like the site's setting, it is named `shield`. */
+/**
+ * Streams the response to a miss from the cache of a parent. Like the site's setting, it is named `shield`. A child
+ * cannot confirm such a response, so this protocol and `ORIGIN_TIME_PROTOCOL` are replaced with each `SHARING_RULES`.
+ */
 export const MISS_PROTOCOL = streamProtocol({
   name: 'shield',
-  id: '/presage/shield/2',
+  id: '/presage/shield/3',
   concurrency: 2 * RESPONSES_MAX,
   partBytes: Math.max(PIECE.length + PIECE_BYTES, PARENT_NOTICE.maxBytes),
   request: messageCodec(
@@ -188,7 +191,7 @@ const timesSchema = rows(
 /** Tells a PoP the times that have changed. After a new connection, both tell all of theirs. */
 export const ORIGIN_TIME_PROTOCOL = streamProtocol({
   name: 'origin-time',
-  id: '/presage/origin-time/2',
+  id: '/presage/origin-time/3',
   concurrency: 16,
   request: messageCodec(
     'origin times',

@@ -159,7 +159,7 @@ export class StoredResponse {
     const isOmitted = ([name]: Fields[number]) => policy.omit.includes(name);
     this.fields = headers.some(isOmitted) ? headers.filter((field) => !isOmitted(field)) : headers;
     this.isReusable = isReusable(policy, replica.variant, this.fields);
-    // A slice is reached only through its head. The other origins authorize each client anyway, or see none.
+    // An old slice is loaded only if it is not tainted. The other origins authorize each client anyway, or see none.
     const isExempt =
       sliceOf(replica.key) || effectiveRules.settings.authorize || actsInOwnName(effectiveRules.settings);
     this.isUnconfirmed = replica.rules < SHARING_RULES && !isExempt;

@@ -11,6 +11,7 @@ import { type Versions, variantHash, variantId } from '../../../protocol/replica
 import { type OfferedReplica, sharingRulesOf } from '../../../protocol/replication/messages.ts';
 import { isSameResponse, statedDigest } from '../../../protocol/replication/provenance/comparison.ts';
 import type { SignatureVerifier } from '../../../protocol/replication/provenance/signature.ts';
+import { isTainted } from '../../../protocol/replication/provenance/tainted.ts';
 import type { Audience } from '../../../protocol/sites/audience.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
@@ -57,6 +58,7 @@ export class OfferValidator {
         if (!isUpToDate(holder)) throw new PresageError('CONTENT_FENCED', 'the peer has missed old purges');
         const rules = sharingRulesOf((protocol) => streams.speaks(holder, protocol));
         const replica = { ...this.#vouched(key16, site, offered), rules, checkedAt: purges.ordinal };
+        if (isTainted(replica, site)) return undefined;
         this.#checkClaims(replica);
         this.#checkPossession(replica, offered);
         // Without a digest, the body must come from the origin anyway.

@@ -1,4 +1,4 @@
-import { codeOf } from '../../../protocol/core/errors.ts';
+import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { type Entry, type EntryPolicy, SPARE } from '../../../protocol/core/ports/entries.ts';
 import type { Random } from '../../../protocol/core/ports/random.ts';
 import type { DiskSpace } from '../disks/space.ts';
@@ -74,11 +74,14 @@ export class Evictor {
   /** Bytes freed so far, and the number that the last caller of `free` waits for. */
   #freed = 0;
   #promised = 0;
+  /** Number of the last segment that an earlier process has written. */
+  readonly #inherited: number;
 
   constructor(host: EvictorHost, log: SegmentLog, space: DiskSpace) {
     this.#host = host;
     this.#log = log;
     this.#space = space;
+    this.#inherited = log.segments.findLast(({ units }) => units > 0)?.number ?? 0;
   }
 
   /** Bytes of the budget that the log takes, with those that must stay free for it. */
@@ -102,6 +105,21 @@ export class Evictor {
     while (this.#freed < target && (await this.#next()));
     if (this.#freed < target) this.#promised = 0;
     return this.#freed - before;
+  }
+
+  /** See `Entries.compact`. */
+  async compact(): Promise<void> {
+    for (;;) {
+      // Evictions go first, because writers may wait for them.
+      await this.#step;
+      if (this.#step) continue;
+      if (this.#isStopped) throw new PresageError('CANCELLED');
+      const { oldest } = this.#log;
+      if (!oldest || oldest.number > this.#inherited) return;
+      const step = this.#clean(oldest, KEEP_ALL).then(() => true);
+      await this.#next(() => step);
+      await step;
+    }
   }
 
   async stop(): Promise<void> {
@@ -129,8 +147,8 @@ export class Evictor {
   }
 
   /** Joins the step in progress, or takes another. Returns false if nothing is left to evict. */
-  #next(): Promise<boolean> {
-    this.#step ??= this.#takeStep()
+  #next(take = (): Promise<boolean> => this.#takeStep()): Promise<boolean> {
+    this.#step ??= take()
       // The log has reported the error. The next entry starts the evictor again.
       .catch(() => false)
       .finally(() => {

@@ -365,6 +365,11 @@ export class SegmentStore implements Entries {
     }
   }
 
+  async compact(): Promise<void> {
+    await this.loaded;
+    for (const disk of this.#options.disks.working) await this.#evictors[disk]?.compact();
+  }
+
   /** `start` is the position of the segment. */
   #scanned(start: number, batch: readonly SegmentEntry[]): ScannedBatch {
     const entries: ScannedEntry[] = [];

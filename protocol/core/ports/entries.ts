@@ -140,6 +140,8 @@ export interface Entries {
     matches: (record: Uint8Array) => boolean,
     drop: (key: EntryKey) => Promise<void>,
   ): AsyncIterable<number>;
+  /** Rewrites the files of earlier runs, so that no byte of a deleted entry remains in them. Throws `STORE_*` or `CANCELLED`. */
+  compact(): Promise<void>;
   close(): Promise<void>;
 }
 

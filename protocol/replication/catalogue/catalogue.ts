@@ -313,6 +313,8 @@ export class Catalogue {
 
   /** Whether this PoP may sign `existing` with the fields of `revalidated`, which it may have replaced meanwhile. */
   #isRenewable(existing: HeldReplica, revalidated: Replica): boolean {
+    // The fields of an older release would pass for confirmed ones.
+    if (existing.rules < revalidated.rules) return false;
     const sources = existing.provenance?.sources.map(({ pop }) => pop) ?? [];
     const hasAllSources = revalidated.provenance?.sources.every(({ pop }) => sources.includes(pop)) ?? true;
     return hasAllSources && sources.length < SOURCES_MAX && this.validity.isTrusted(existing);
@@ -438,14 +440,14 @@ export class Catalogue {
   }
 
   /**
-   * Loads a stored replica into memory. Returns undefined if a hard purge matches it. If it `isForOneUse`, it does not
+   * Loads a stored replica into memory. Returns undefined if it is purged or tainted. If it `isForOneUse`, it does not
    * displace a more valuable one, and is as if it had been unloaded at once.
    */
   restoreReplica(replica: Replica, demandNow: number, isForOneUse = false): HeldReplica | undefined {
     const held = new HeldReplica(replica, this.#purges.handle(replica));
     const known = this.inventory.find(held.id);
     if (known) return known;
-    if (this.validity.byPurges(held) === 'gone') return undefined;
+    if (this.validity.byPurges(held) === 'gone' || this.#options.trust.isTainted(held)) return undefined;
     // There are too many small responses to track a version for each.
     const newest = this.versions.get(held.id);
     const isUnannounced = held.body !== undefined && !newest;

@@ -4,6 +4,7 @@ import type { PopId, SiteId } from '../../core/ids.ts';
 import type { NamedPop, Replica } from '../../core/replica.ts';
 import { effectiveRulesOfKey } from '../../sites/effective-rules.ts';
 import { SitePeriods } from '../../sites/periods.ts';
+import { isTainted } from './tainted.ts';
 
 /** Decides whether the PoPs that vouch for a replica suffice, under the current charter and revocations. */
 export class Trust {
@@ -47,6 +48,11 @@ export class Trust {
   }: Pick<Replica, 'site' | 'key' | 'configHash'>): boolean {
     const site = this.#siteOf(id);
     return !site || effectiveRulesOfKey(site, key).configHash === configHash;
+  }
+
+  /** See `tainted.ts`. */
+  isTainted(replica: Replica): boolean {
+    return isTainted(replica, this.#siteOf(replica.site));
   }
 
   /** Whether a replica may be used without comparing it with the origin. */

@@ -9,7 +9,7 @@ const ADVICE =
   'has changed under the same version; see "Change a format or a protocol" in docs/project/contributing.md';
 
 /** Every release asks whether a peer speaks these, and goes to the origin directly if it does not. */
-const RETIRED = /^\/presage\/(?:shield|origin-time)\/1 /;
+const RETIRED = /^\/presage\/(?:shield|origin-time)\/[12] /;
 
 let today: Formats;
 beforeAll(async () => {

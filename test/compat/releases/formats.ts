@@ -106,6 +106,7 @@ function decoders(): [string, Decode][] {
     ]),
     // These travel as byte strings in other messages.
     [`${protocol('replica')} offer`, REPLICA_OFFER.decode],
+    ['/presage/replica/10 offer', REPLICA_OFFER.decode],
     ['/presage/replica/9 offer', REPLICA_OFFER.decode],
     ['/presage/replica/8 offer', REPLICA_OFFER.decode],
     ['/presage/replica/7 offer', REPLICA_OFFER_7.decode],

@@ -1,11 +1,12 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
+import { HEAD_BYTES } from '../../../protocol/core/slices.ts';
 import { until } from '../../e2e/daemon.ts';
 
 /** The origin serves version 1 while a release is recorded. In the tests, the feed and the purged files have version 2. */
 export type Version = 1 | 2;
 
-/** A header that no recorded response has. */
+/** A header that no recorded response has. Nor has the start of a body, with which a PoP confirms an old one. */
 export const REFETCHED = 'x-refetched';
 
 /** Sizes by the last segment of the path, one for each way to store a body. Fixtures depend on them. */
@@ -35,7 +36,8 @@ export async function openOrigin(port: number, changed: readonly string[] = []):
     const body = bodyOf(path, version, language);
     const etag = `"${version}${language}"`;
     response.setHeader('etag', etag);
-    if (changed.length > 0) response.setHeader(REFETCHED, 'yes');
+    if (changed.length > 0 && body.length > HEAD_BYTES && !headers.range)
+      response.setHeader(REFETCHED, 'yes');
     if (!path.startsWith('/plain/')) response.setHeader('cache-control', 'public, max-age=2000000000');
     response.setHeader('content-type', 'application/octet-stream');
     response.setHeader('accept-ranges', 'bytes');

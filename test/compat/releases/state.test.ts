@@ -95,8 +95,13 @@ describe.each(RELEASES)('What %s stored', (release) => {
     it('the cluster decides again', () => decideTogether([pops.fra1, pops.nyc1]));
 
     it.each(POPS)('%s serves its responses as hits, also for signed URLs and tokens', async (name) => {
-      for (const request of state.pops[name].stored)
-        expect.soft(await versionAt(name, request), request.url).toEqual({ version: 1, hit: true });
+      for (const request of state.pops[name].stored) {
+        // These are fetched again: an old slice may be a member's, and an old variant has its cookie in clear.
+        const isTainted = request.url.endsWith('/sliced') || request.headers?.cookie?.includes('lang=');
+        expect
+          .soft(await versionAt(name, request), request.url)
+          .toMatchObject({ version: 1, ...(!isTainted && { hit: true }) });
+      }
     });
 
     it('a signature or token opens no other path', async () => {

@@ -76,7 +76,7 @@ export class Cluster {
   /** Starts each PoP with the release at the same position in `roots`. */
   async start(
     roots: readonly string[],
-    { transferPort = (_root: string): boolean => true } = {},
+    { transferPort = (_root: string): boolean => true, flags = (_pop: number): string[] => [] } = {},
   ): Promise<void> {
     const started = this.#names.map(async (name, index) => {
       const address = `127.0.0.${11 + index}`;
@@ -102,15 +102,24 @@ export class Cluster {
         },
       };
       writeFileSync(join(directory, 'presage.toml'), stringify(config));
-      return { name, address, directory, daemon: await this.launch(root, { address, directory }) };
+      return {
+        name,
+        address,
+        directory,
+        daemon: await this.launch(root, { address, directory }, flags(index)),
+      };
     });
     this.pops.push(...(await Promise.all(started)));
   }
 
   /** Starts a daemon with default settings, apart from those in its file. */
-  launch(root: string, { address, directory }: Pick<Pop, 'address' | 'directory'>): Promise<Daemon> {
+  launch(
+    root: string,
+    { address, directory }: Pick<Pop, 'address' | 'directory'>,
+    more: readonly string[] = [],
+  ): Promise<Daemon> {
     const flags = ['--config', join(directory, 'presage.toml'), '--http', `${address}:${this.ports.http}`];
-    return startDaemon(join(directory, 'data'), flags, undefined, ['env', '-i', '-C', root]);
+    return startDaemon(join(directory, 'data'), [...flags, ...more], undefined, ['env', '-i', '-C', root]);
   }
 
   get(pop: Pop, path: string, headers: Record<string, string> = {}) {

@@ -3,10 +3,11 @@ import { createServer } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { until } from '../../e2e/daemon.ts';
+import { filesIn } from '../../support/files.ts';
 import { CHECKOUT, Cluster, type Pop, statusOf } from './cluster.ts';
 import type { Report } from './report.ts';
+import { SECRET, SESSION, TOKEN_LEAKS } from './tokens.ts';
 
-const SECRET = 'only for Alice';
 /** The request with which Alice leaves her page in the store of an old release, by the path of the page. */
 const VISITS: Readonly<Record<string, Record<string, string>>> = {
   '/ntlm': { authorization: 'NTLM alice' },
@@ -16,11 +17,15 @@ const VISITS: Readonly<Record<string, Record<string, string>>> = {
   '/form': { referer: 'http://alice.test/' },
   '/staff': { cookie: 'session=alice' },
 };
+const PATHS = Object.keys({ ...VISITS, ...TOKEN_LEAKS });
 
 /** Starts an origin with one page for each way in which earlier releases shared a personal page. */
 async function startOrigin() {
   const signedIn = new WeakSet<Socket>();
-  const server = createServer(({ url, headers, socket }, response) => {
+  const server = createServer((request, response) => {
+    const { url, headers, socket } = request;
+    const leak = TOKEN_LEAKS[url?.split('?')[0] ?? ''];
+    if (leak) return leak.respond(request, response);
     const send = (status: number, fields: Record<string, string>, body = '') =>
       void response.writeHead(status, { 'content-type': 'text/html', ...fields }).end(body);
     if (headers.authorization) signedIn.add(socket);
@@ -53,17 +58,26 @@ export async function personalPages(old: string, directory: string, report: Repo
   const origin = await startOrigin();
   const cluster = new Cluster(directory, `http://127.0.0.1:${(origin.address() as AddressInfo).port}`, 2);
   const isConnected = (pop: Pop) => statusOf(pop).then(({ peers }) => peers.connected > 0);
-  const leaks = async (pop: Pop, path: string) => (await cluster.get(pop, path)).text === SECRET;
+  const leaks = async (pop: Pop, path: string) => {
+    const { text, headers } = await cluster.get(pop, path);
+    return (text + JSON.stringify(headers)).includes(SECRET);
+  };
+  const hasSession = ({ daemon }: Pop) =>
+    [...filesIn(daemon.dataDir)].some((bytes) => bytes.includes(SESSION));
   const upgrade = async (pop: Pop) => {
     await pop.daemon.stop();
+    if (hasSession(pop)) report.step(`the old release has left a session on the disk of ${pop.name}`);
     pop.daemon = await cluster.launch(CHECKOUT, pop);
     await until('the PoPs are connected', () => isConnected(pop));
     // The PoPs tell each other what they store.
     await sleep(3_000);
   };
   const checkAnonymous = async (pop: Pop, query: string, source: string) => {
-    for (const path of Object.keys(VISITS))
-      report.check(`a guest does not get ${path} from ${source}`, !(await leaks(pop, path + query)));
+    for (const path of PATHS)
+      report.check(
+        `a guest does not get ${path} from ${source}`,
+        !(await leaks(pop, path + query)) && !(await leaks(pop, path + query)),
+      );
   };
 
   report.step('storing personal pages with the old release');
@@ -72,18 +86,22 @@ export async function personalPages(old: string, directory: string, report: Repo
   await cluster.start([old, old]);
   const [first, second] = cluster.pops as [Pop, Pop];
   await until('the PoPs are connected', () => isConnected(first));
-  for (const [path, headers] of Object.entries(VISITS))
+  for (const path of PATHS)
     for (const query of ['?own', '?old', '?new']) {
-      for (const _ of [1, 2]) await cluster.get(first, path + query, headers);
+      await TOKEN_LEAKS[path]?.cause((headers) => cluster.get(first, path + query, headers));
+      for (const _ of [1, 2]) if (VISITS[path]) await cluster.get(first, path + query, VISITS[path]);
       const outcome = (await leaks(first, path + query)) ? 'leaks' : 'does not leak';
       if (query === '?own') report.step(`the old release ${outcome} ${path}`);
     }
+  await cluster.get(second, '/varied?own', { cookie: SESSION });
 
   await upgrade(second);
+  await cluster.get(second, '/varied?old', { cookie: SESSION });
   await checkAnonymous(second, '?old', 'a peer with the old release');
   await upgrade(first);
   await checkAnonymous(second, '?new', 'the old data of an upgraded peer');
   await checkAnonymous(first, '?own', 'its own old data');
   await cluster.stop();
+  for (const pop of cluster.pops) report.check(`no session is on the disk of ${pop.name}`, !hasSession(pop));
   origin.close().closeAllConnections();
 }

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
 import type { Handler } from './origin.ts';
 import { edgeFor, FRESH, replying, server } from './origins/rig.ts';
@@ -8,7 +7,7 @@ const PUBLIC = { 'cache-control': 'public, max-age=600', etag: '"a"' };
 describe('A response that an older release stored', () => {
   async function upgrade(
     today: Handler,
-    { fields = PUBLIC as object, status = 200, body = 'old', count = 1, threads = 0, rules = 1 } = {},
+    { fields = PUBLIC as object, status = 200, body = 'old', count = 1, threads = 0, rules = 2 } = {},
   ) {
     const origin = await server(replying(200, FRESH, body));
     const under = await edgeFor(`origin = "${origin.url}"\nspotChecks = false`, {}, { threads });
@@ -44,6 +43,7 @@ describe('A response that an older release stored', () => {
   it.each([
     ['refuses outsiders', replying(403, {}, 'new'), '403 new'],
     ['has another body under the same ETag', revalidating('new'), '200 new'],
+    ['varies by another header', revalidating('old', { vary: 'accept-language' }), '200 old'],
     ['sets a cookie', revalidating('old', { 'set-cookie': 'a=1' }), '200 old'],
   ])('is dropped if the origin %s', async (_, today, expected) => {
     const { visit, origin } = await upgrade(today, { threads: 1 });
@@ -77,17 +77,39 @@ describe('A response that an older release stored', () => {
     expect(replicas()).toHaveLength(1);
   });
 
-  it('waits for its turn among many', async () => {
-    const open = { now: 0, most: 0 };
-    const slow: Handler = async (_, response) => {
-      open.most = Math.max(open.most, ++open.now);
-      await sleep(50);
-      open.now--;
+  it.each([0, 1])('keeps its body, but none of its headers, with %i threads', async (threads) => {
+    const fields = { ...PUBLIC, 'x-token': 'alice' };
+    const { get, origin, replicas } = await upgrade(revalidating('old', { 'surrogate-key': 'new' }), {
+      fields,
+      threads,
+    });
+    for (const _ of [1, 2, 3]) expect((await get('/0')).headers).not.toHaveProperty('x-token');
+    expect(origin.seen).toHaveLength(1);
+    expect(replicas()).toMatchObject([{ tags: ['new'] }]);
+  });
+
+  it.each([
+    { ...PUBLIC, 'cache-control': 'max-age=600, must-revalidate' },
+    { 'cache-control': 'public, max-age=600' },
+  ])('is fetched again if only its end may be personal, with %j', async (fields) => {
+    const start = 'a'.repeat(40_000);
+    const { visit } = await upgrade(replying(200, fields, `${start}guest`), {
+      fields,
+      body: `${start}alice`,
+    });
+    expect((await visit()).slice(-5)).toBe('guest');
+  });
+
+  it('is confirmed at the same time as many others', async () => {
+    const count = 40;
+    const all = Promise.withResolvers<void>();
+    const held: Handler = async (_, response) => {
+      if (origin.seen.length === count) all.resolve();
+      await all.promise;
       response.writeHead(200, PUBLIC).end('old');
     };
-    const { visit, origin } = await upgrade(slow, { count: 40 });
-    await Promise.all(Array.from({ length: 80 }, (_, at) => visit({}, at % 40)));
-    expect(origin.seen).toHaveLength(40);
-    expect(open.most).toBeLessThanOrEqual(16);
+    const { visit, origin } = await upgrade(held, { count });
+    await Promise.all(Array.from({ length: 2 * count }, (_, at) => visit({}, at % count)));
+    expect(origin.seen).toHaveLength(count);
   });
 });

@@ -6,7 +6,7 @@ import { type Extra, type Login, type Page, type Purge, type Step, tagOf, type V
 import type { Exchange, Received, Recording, Request } from './record.ts';
 
 /** The caches on which a plot is played. */
-export interface Stage {
+export interface Caches {
   /** The first byte of the addresses of clients. */
   readonly network: number;
   /** Returns the time since the start of the plot, ms. */
@@ -20,30 +20,30 @@ export interface Stage {
 }
 
 /** Plays the steps of the clients and the operator. The origin reads its own steps from the plot. */
-export async function play(recording: Recording, stage: Stage): Promise<void> {
+export async function play(recording: Recording, caches: Caches): Promise<void> {
   const take = async (step: Step) => {
-    await stage.wait(step.at - stage.now());
+    await caches.wait(step.at - caches.now());
     const { page } = step;
-    if (step.type === 'visit') await send(recording, stage, page, step);
-    if (step.type === 'kill') stage.kill(step.pop);
+    if (step.type === 'visit') await send(recording, caches, page, step);
+    if (step.type === 'kill') caches.kill(step.pop);
     if (step.type !== 'purge') return;
     const what =
       step.by === 'prefix' ? { path: page.path } : { tag: step.by === 'tag' ? tagOf(page) : 'other' };
-    if (await stage.purge(step, what)) recording.purges.push({ ...step, endedAt: stage.now() });
+    if (await caches.purge(step, what)) recording.purges.push({ ...step, endedAt: caches.now() });
   };
   await Promise.all(recording.plot.steps.map(take));
 }
 
-async function send({ plot, exchanges }: Recording, stage: Stage, page: Page, visit: Visit): Promise<void> {
+async function send({ plot, exchanges }: Recording, caches: Caches, page: Page, visit: Visit): Promise<void> {
   const { person, condition } = visit;
   const id = `e${exchanges.length}`;
-  const address = `${stage.network}.${person.pop}.${person.id}.${person.has.includes('address') ? STAFF_HOST : 7}`;
+  const address = `${caches.network}.${person.pop}.${person.id}.${person.has.includes('address') ? STAFF_HOST : 7}`;
   const forwarded = (sent: Request) => ({
     ...sent,
     headers: { ...sent.headers, 'x-forwarded-for': address },
   });
   const plain = requestOf(page, visit);
-  const known = representationOf(plot, page, forwarded(plain), stage.now()).headers;
+  const known = representationOf(plot, page, forwarded(plain), caches.now()).headers;
   const validator = known.etag ?? (condition === 'if-range' && known['last-modified']);
   const headers = {
     ...plain.headers,
@@ -56,12 +56,12 @@ async function send({ plot, exchanges }: Recording, stage: Stage, page: Page, vi
     page,
     visit,
     request: forwarded(request),
-    startedAt: stage.now(),
+    startedAt: caches.now(),
     endedAt: Number.POSITIVE_INFINITY,
   };
   exchanges.push(exchange);
-  const response = await stage.send(visit, request, address);
-  exchange.endedAt = stage.now();
+  const response = await caches.send(visit, request, address);
+  exchange.endedAt = caches.now();
   exchange.received = response && summaryOf(response);
 }
 

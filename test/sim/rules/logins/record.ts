@@ -1,5 +1,5 @@
 import type { Headers } from '../history.ts';
-import type { Mark } from './marks.ts';
+import { type Mark, marksIn } from './marks.ts';
 import type { Fault, Page, Plot, Purge, Visit } from './plot.ts';
 
 // What has happened when a plot was played, which is all that the oracle sees. Times count from its start, ms.
@@ -70,6 +70,16 @@ export interface Recording {
   /** The purges that all PoPs have acknowledged. */
   readonly purges: (Purge & { readonly page: Page; readonly at: number; readonly endedAt: number })[];
   readonly traces: Trace[];
+}
+
+/** Records the marks in some data of a PoP. */
+export function search(
+  { traces }: Recording,
+  pop: number,
+  place: Trace['place'],
+  data: string | Uint8Array,
+): void {
+  for (const mark of marksIn(data)) traces.push({ pop, place, mark });
 }
 
 export const newRecording = (plot: Plot): Recording => ({

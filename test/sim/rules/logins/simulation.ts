@@ -15,10 +15,9 @@ import { MIB } from '../responses.ts';
 import { OCEAN_MS } from '../settings.ts';
 import { Application, type Reply } from './application.ts';
 import { PLOT_MS } from './draw.ts';
-import { marksIn } from './marks.ts';
-import { play, type Stage } from './play.ts';
+import { type Caches, play } from './play.ts';
 import { hostOf, type Plot, siteTableOf } from './plot.ts';
-import { newRecording, type Recording, type Request, type Trace } from './record.ts';
+import { newRecording, type Recording, type Request, search } from './record.ts';
 
 const EPOCH_MS = 5_000;
 /** One-way delay to the origin, without the ocean, ms. */
@@ -31,25 +30,23 @@ export async function simulate(plot: Plot): Promise<Recording> {
   const recording = newRecording(plot);
   const application = new Application(recording);
   const clock = new VirtualClock();
-  const search = (pop: number, place: Trace['place'], data: string | Uint8Array) =>
-    recording.traces.push(...marksIn(data).map((mark) => ({ pop, place, mark })));
   const { accessKeys, ...written } = readSite(siteTableOf(plot, 'http://origin.test'));
   const site = { ...written, secret: Uint8Array.from(hash('sha256', hostOf(plot), 'buffer')) };
   const pops = buildCluster(clock, new SeededDraws(plot.seed), {
     settings: { ...plot, heuristic: 0, audit: 0.01 },
     charter: { ...charterOf(EPOCH_MS, 1), sites: [site] },
     logLines: Number.POSITIVE_INFINITY,
-    overhear: ({ to, bytes }) => search(to, 'messages', bytes),
+    overhear: ({ to, bytes }) => search(recording, to, 'messages', bytes),
     originOf: (pop, own) => {
       const delayMs = ORIGIN_MS + (plot.hasOcean && pop > 0 ? OCEAN_MS.origin : 0);
-      const reply = (request: Request) => application.reply(request, pop, stage.now());
+      const reply = (request: Request) => application.reply(request, pop, caches.now());
       return { fetch: (sent) => fetchFrom(reply, sent, own, delayMs), close: async () => undefined };
     },
   });
   await startAll(pops, clock);
-  const stage = stageOf(hostOf(plot), pops, clock);
+  const caches = cachesOf(hostOf(plot), pops, clock);
   let hasEnded = false;
-  void play(recording, stage).finally(() => {
+  void play(recording, caches).finally(() => {
     hasEnded = true;
   });
   await clock.runSettled(PLOT_MS + STUCK_MS, () => hasEnded);
@@ -57,14 +54,14 @@ export async function simulate(plot: Plot): Promise<Recording> {
   await clock.runSettled(2 * EPOCH_MS);
   for (const pop of pops) {
     for (const store of [pop.database, pop.disk, pop.blobs])
-      for (const bytes of store.dump()) search(pop.index, 'disk', bytes);
-    search(pop.index, 'log', pop.log.lines.join('\n'));
+      for (const bytes of store.dump()) search(recording, pop.index, 'disk', bytes);
+    search(recording, pop.index, 'log', pop.log.lines.join('\n'));
     pop.crash();
   }
   return recording;
 }
 
-function stageOf(host: string, pops: readonly SimulatedPop[], clock: VirtualClock): Stage {
+function cachesOf(host: string, pops: readonly SimulatedPop[], clock: VirtualClock): Caches {
   const startedAt = clock.now;
   const wait = (ms: number) => new Promise<void>((resolve) => void clock.after(ms, resolve));
   const deaths = pops.map(() => Promise.withResolvers<undefined>());

@@ -2,8 +2,8 @@ import { userInfo } from 'node:os';
 import { freePort } from '../../../support/ports.ts';
 import { type Stage, writeFiles } from '../stage.ts';
 
-/** Starts nginx with Debian's defaults and the directives of one server. Returns its port. */
-export async function startNginx(stage: Stage, server: string): Promise<number> {
+/** Starts nginx with Debian's defaults, the directives of one server, and those for `http`. Returns its port. */
+export async function startNginx(stage: Stage, server: string, http = ''): Promise<number> {
   const directory = stage.folder('nginx');
   const port = await freePort();
   const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
@@ -13,7 +13,7 @@ export async function startNginx(stage: Stage, server: string): Promise<number> 
     'nginx.conf': `user ${userInfo().username}; daemon off; pid pid; events {}
       http {
         include /etc/nginx/mime.types; default_type application/octet-stream;
-        access_log off; gzip on; ${temporary.join(' ')}
+        access_log off; gzip on; ${temporary.join(' ')} ${http}
         server { listen 127.0.0.1:${port}; ${server} }
       }`,
   });
