@@ -25,7 +25,7 @@ export type FailedDownload = v.InferOutput<typeof FAILED_DOWNLOAD>;
 /** The last check of a watched index. `count` has only the failures of the origin. */
 export const FAILED_CHECK = v.object({
   ...failure,
-  /** Time for which this index is not checked on the schedule, and for which no index of its site is, ms. */
+  /** Time for which this index is not checked on the schedule, and that of Retry-After, ms. */
   backoffMs: v.number(),
   pauseMs: v.number(),
   /** Hash of the settings under which it failed. */

@@ -10,6 +10,7 @@ import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 import { type Rate, TokenBucket } from '../../protocol/core/token-bucket.ts';
 import { type Handover, mergeWatches, WATCH_PROTOCOL, type Watch } from '../../protocol/demand/watch.ts';
+import type { OriginPace } from '../../protocol/placement/origin-pace.ts';
 import type { IssuedPurge } from '../../protocol/purge/invalidation/purge.ts';
 import { SiteScopes } from '../../protocol/purge/invalidation/scopes.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
@@ -94,6 +95,7 @@ export interface CheckOutcome {
 
 /** How a PoP reads indexes, and where it keeps them. */
 export interface WatcherPort {
+  paceOf(site: Site): OriginPace;
   readonly table: Table<Watch>;
   readonly versions: IndexVersions;
   readonly failures: IndexFailures<FailedCheck>;
@@ -192,8 +194,6 @@ class Watcher implements Behavior<Message> {
   readonly #entries = new Map<ResourceKey, Entry>();
   readonly #checked: Map<ResourceKey, Checked>;
   readonly #budgets = new Map<SiteId, TokenBucket>();
-  /** Until when the origin of a site wants no request, monotonic ms. */
-  readonly #pausedUntil = new Map<SiteId, number>();
   /** The work in progress: one check for each site, and one handover to each peer. */
   readonly #checks = new Map<SiteId, Promise<unknown>>();
   readonly #handovers = new Set<PopId>();
@@ -291,13 +291,9 @@ class Watcher implements Behavior<Message> {
     entry.dueAt = failedAt + failed.backoffMs;
     entry.outages = failed.count;
     entry.isDropped = isDropped(failed.error, entry);
-    this.#pause(entry.site.id, failedAt + failed.pauseMs);
+    if (failed.pauseMs > 0) this.#deps.paceOf(entry.site).pause(failed.pauseMs, failedAt);
     if (!this.#checked.has(key))
       this.#checked.set(key, { ...UNCHECKED, checkedAt: failed.at, failure: failed.error });
-  }
-
-  #pause(site: SiteId, until: number): void {
-    this.#pausedUntil.set(site, Math.max(until, this.#pausedUntil.get(site) ?? 0));
   }
 
   #list(): WatchState[] {
@@ -371,7 +367,6 @@ class Watcher implements Behavior<Message> {
     const wasHome = this.#isHome(entry);
     if (site !== entry.site && settingsOf(site) !== settingsOf(entry.site)) {
       Object.assign(entry, { isDropped: false, outages: 0, dueAt: 0 });
-      this.#pausedUntil.delete(site.id);
     }
     entry.site = site;
     entry.owners = this.#ownersOf(entry.watch.key, site);
@@ -473,7 +468,7 @@ class Watcher implements Behavior<Message> {
       if (!this.#isHome(entry) || this.#checks.has(id) || (entry.isDropped && !entry.isUrgent)) continue;
       const budget = this.#budgets.get(id) ?? new TokenBucket(REQUESTS, now);
       this.#budgets.set(id, budget);
-      const allowedAt = Math.max(now + budget.delayMs(now, 1), this.#pausedUntil.get(id) ?? 0);
+      const allowedAt = now + budget.delayMs(now, 1);
       if (!isDue(Math.max(entry.dueAt, entry.notBefore, allowedAt))) continue;
       if (this.#siteOf(entry.watch)) this.#check(entry, budget);
       else this.#forget(entry.watch.key);
@@ -548,7 +543,7 @@ class Watcher implements Behavior<Message> {
     this.#checked.set(key, { checkedAt: clock.now(), failure: shown, published: last.published + published });
   }
 
-  /** Sets the time of the next check, and pauses the whole site if its origin asks for that. */
+  /** Sets the time of the next check. */
   #schedule(entry: Entry, failure: PresageError | undefined, wasNeverRead: boolean, readingMs: number): void {
     const { clock } = this.#context;
     const now = clock.monotonic();
@@ -557,13 +552,12 @@ class Watcher implements Behavior<Message> {
     const isMissing = failure?.code === 'CONTENT_UNCACHEABLE' || failure?.code === 'INPUT_MALFORMED';
     entry.outages = failure?.code.startsWith('ORIGIN_') && !isInner ? entry.outages + 1 : 0;
     const restMs = Math.max(intervalMs * 2 ** (entry.outages - 1), readingMs / READING_SHARE - readingMs);
+    const pauseMs = Number(retryAfterMs ?? 0);
     const delayMs =
       isMissing && wasNeverRead
         ? MISSING_INTERVALS * intervalMs
-        : Math.max(intervalMs, Math.min(BACKOFF_MAX_MS, restMs));
-    const pauseMs = typeof retryAfterMs === 'number' ? retryAfterMs || delayMs : 0;
+        : Math.max(intervalMs, pauseMs, Math.min(BACKOFF_MAX_MS, restMs));
     entry.dueAt = Math.min(entry.dueAt, now + delayMs);
-    this.#pause(entry.site.id, now + pauseMs);
     const { failures } = this.#deps;
     if (!failure) failures.delete(entry.watch.key);
     else

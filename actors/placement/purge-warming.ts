@@ -85,7 +85,7 @@ export class PurgeWarming {
   receive(message: PurgeWarmingMessage): void {
     if (message.type === 'lost') for (const loss of message.losses.splice(0)) this.#lost(loss);
     else if (message.type === 'choose') this.#choose();
-    else this.#sites.get(message.site)?.receive(message);
+    else this.#sites.get(message.site)?.resume();
   }
 
   close(): void {

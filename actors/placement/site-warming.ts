@@ -4,7 +4,7 @@ import type { SiteId } from '../../protocol/core/ids.ts';
 import { isDistress } from '../../protocol/core/origin-statuses.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
 import type { SlicedFile } from '../../protocol/core/slices.ts';
-import { OriginPace } from '../../protocol/placement/origin-pace.ts';
+import type { OriginPace } from '../../protocol/placement/origin-pace.ts';
 import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
 import { PULLS_MAX } from '../../protocol/placement/warming.ts';
 import type { ActorContext } from '../kernel/actor.ts';
@@ -41,13 +41,13 @@ interface Job extends Loss {
   mayPull: boolean;
 }
 
-export type SiteWarmingMessage =
-  /** The pause for the origin of a site is over. */
-  | { readonly type: 'resume'; readonly site: SiteId }
-  /** The origin has responded to a warming request, or without `reply` has failed to. */
-  | { readonly type: 'origin'; readonly site: SiteId; readonly reply: OriginReply | undefined };
+/** The pause for the origin of a site is over. */
+export interface SiteWarmingMessage {
+  readonly type: 'resume';
+  readonly site: SiteId;
+}
 
-type Context = Pick<ActorContext<SiteWarmingMessage>, 'clock' | 'pipe' | 'schedule' | 'send'>;
+type Context = Pick<ActorContext<SiteWarmingMessage>, 'clock' | 'pipe' | 'schedule'>;
 
 export interface SiteProgress extends WarmingProgress {
   readonly site: SiteId;
@@ -63,7 +63,6 @@ export class SiteWarming {
   readonly #site: SiteId;
   readonly #deps: WarmingDeps;
   readonly #context: Context;
-  readonly #pace: OriginPace;
   /** A stack: jobs are taken from the end. */
   #jobs: Job[] = [];
   #progress = NO_PROGRESS;
@@ -75,7 +74,16 @@ export class SiteWarming {
     this.#context = context;
     this.#site = site;
     this.#deps = deps;
-    this.#pace = new OriginPace(deps.utility.fetchTimes.origin(site).firstByteMs);
+    this.#pace?.beginWarming(deps.utility.fetchTimes.origin(site).firstByteMs);
+  }
+
+  get #pace(): OriginPace | undefined {
+    const site = this.#deps.warmedSite(this.#site);
+    return site && this.#deps.replication.paceOf(site);
+  }
+
+  get #pausedMs(): number {
+    return Math.max(0, Math.ceil((this.#pace?.warmingResumesAt ?? 0) - this.#context.clock.monotonic()));
   }
 
   get isDone(): boolean {
@@ -83,8 +91,7 @@ export class SiteWarming {
   }
 
   get progress(): SiteProgress {
-    const pausedMs = Math.max(0, Math.ceil(this.#pace.resumesAt - this.#context.clock.monotonic()));
-    return { ...this.#progress, site: this.#site, pausedMs };
+    return { ...this.#progress, site: this.#site, pausedMs: this.#pausedMs };
   }
 
   /** Queues `chosen`, which is sorted by falling utility, ahead of the less valuable rest of earlier purges. */
@@ -103,12 +110,8 @@ export class SiteWarming {
     this.#advance();
   }
 
-  receive(message: SiteWarmingMessage): void {
-    const now = this.#context.clock.monotonic();
-    if (message.type === 'resume') this.#advance();
-    else if (message.reply && !isDistress(message.reply.status))
-      this.#pace.responded(message.reply.firstByteMs, now);
-    else this.#pace.failed(now, message.reply?.retryAfterMs);
+  resume(): void {
+    this.#advance();
   }
 
   /** Drops the waiting jobs. Those in progress continue. */
@@ -127,7 +130,7 @@ export class SiteWarming {
       // With `verify`, one peer's replica is not enough: the origin or a second PoP must confirm it.
       const isPulled =
         job.mayPull && (site?.verify ?? 'none') === 'none' && holdersOf(this.#deps, job.key16).length > 0;
-      if (!isDropped && !this.#mayStart(isPulled, peers.connected().length + 1, now)) return;
+      if (!isDropped && !this.#mayStart(isPulled, peers.connected().length + 1)) return;
       this.#jobs.pop();
       this.#deps.utility.warming.queued.delete(job.key16);
       if (isDropped) this.#finish(job);
@@ -136,12 +139,12 @@ export class SiteWarming {
   }
 
   /** Whether a job may start now. If not, `#advance` runs again when the backoff or a running job ends. */
-  #mayStart(isPulled: boolean, pops: number, now: number): boolean {
+  #mayStart(isPulled: boolean, pops: number): boolean {
     if (isPulled) return this.#pulls < PULLS_MAX;
-    const pausedMs = this.#pace.resumesAt - now;
+    const pausedMs = this.#pausedMs;
     if (pausedMs > 0)
-      this.#cancelPause = this.#context.schedule(Math.ceil(pausedMs), { type: 'resume', site: this.#site });
-    return pausedMs <= 0 && this.#requests < this.#pace.concurrency(pops);
+      this.#cancelPause = this.#context.schedule(pausedMs, { type: 'resume', site: this.#site });
+    return pausedMs <= 0 && this.#requests < (this.#pace?.warmingConcurrency(pops) ?? 1);
   }
 
   *#pull(job: Job): Steps {
@@ -161,7 +164,9 @@ export class SiteWarming {
     const responded = (reply?: OriginReply) => {
       isRevalidated ||= reply?.status === 304;
       isInDistress ||= !reply || isDistress(reply.status);
-      this.#context.send({ type: 'origin', site: this.#site, reply });
+      const now = this.#context.clock.monotonic();
+      if (reply && !isDistress(reply.status)) this.#pace?.warmed(reply.firstByteMs, now);
+      else this.#pace?.warmingFailed(now);
     };
     const fetch = async (
       variants: readonly string[],

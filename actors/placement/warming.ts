@@ -5,6 +5,7 @@ import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 import { sleep as delay } from '../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
+import type { OriginPace } from '../../protocol/placement/origin-pace.ts';
 import type { ReplicaUtility } from '../../protocol/placement/replica-utility.ts';
 import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
 import { PULLS_MAX } from '../../protocol/placement/warming.ts';
@@ -18,12 +19,12 @@ import type { Fetch, ReplicationPace, ReplicationResult } from './replication-qu
 export interface OriginReply {
   readonly status: number;
   readonly firstByteMs: number;
-  /** From `Retry-After`; 0 without one. */
-  readonly retryAfterMs: number;
 }
 
 /** Where warming gets responses. */
 export interface WarmingSources {
+  /** Returns the pace that all background requests to the origin of a site share. */
+  paceOf(site: Site): OriginPace;
   /** Fetches a variant from a peer or the origin. Returns `undefined` unless the response can be reused. */
   copy(
     site: Site,

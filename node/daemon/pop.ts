@@ -494,6 +494,7 @@ function planningOf(
 const copyingOf = (config: PopConfig, edge: Edge, puller: Puller): ReplicationPort => ({
   bytesPerSecond: config.mirror.bandwidth,
   makesBackgroundRequests: config.http.ownRequests === 'on',
+  paceOf: (site) => edge.core.context.background.ofServers(mainOriginsOf(site)).pace,
   copy: (site, name, options) => edge.replication.copy(site, name, options),
   pull: async (request, holders) => (await puller.pull(request, holders))?.stored,
   isShareable: (replica) => edge.parse(replica).isReusable,

@@ -7,6 +7,7 @@ import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import type { Database } from '../../protocol/core/ports/database.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
+import { mainOriginsOf } from '../../protocol/sites/origins.ts';
 import type { Config } from '../config/config.ts';
 import type { Edge } from '../http/edge.ts';
 import { Check, type CheckDeps } from '../http/watching/check.ts';
@@ -36,7 +37,7 @@ export async function openWatching(
 ): Promise<WatcherPort | undefined> {
   if (http.ownRequests !== 'on') return undefined;
   const { clock, metrics } = world;
-  const { via } = edge.core.context;
+  const { via, background } = edge.core.context;
   const { manifests } = edge.fills;
   const versions = await IndexVersions.open(database.table(INDEX_VERSIONS), metrics);
   const publish: CheckDeps['publish'] = (publication) =>
@@ -45,6 +46,7 @@ export async function openWatching(
   const deps = {
     clock,
     origin,
+    background,
     via,
     versions,
     publish,
@@ -59,6 +61,7 @@ export async function openWatching(
     table: database.table(WATCHES),
     versions,
     failures: await IndexFailures.open(database.table(FAILED_CHECKS), metrics),
+    paceOf: (site) => background.ofServers(mainOriginsOf(site)).pace,
     check: (site, watch, signal, isUrgent) => new Check(deps, site, watch, signal, isUrgent).run(),
   };
 }

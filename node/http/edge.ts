@@ -248,6 +248,7 @@ export class Edge {
     };
     const responses = exchanges.inProgress.length;
     if (responses > 0) log.info('waiting for responses to finish', { responses, graceMs });
+    this.core.context.background.close();
     this.refresher.close();
     this.#ahead.prefetcher.close();
     await Promise.all([this.listeners.close(graceMs, onCut), this.children?.close(graceMs)]);

@@ -13,9 +13,9 @@ export const LEAD_MAX_MS = 120_000;
 /** Whether only a wrong clock explains that something has happened `at` a time. Both are ms. */
 export const isInFuture = (at: number, now: number): boolean => at > now + LEAD_MAX_MS;
 
-/** Whether a pause of `lengthMs` still lasts. One that would begin after `now` has ended. */
+/** Whether a pause of `lengthMs` still lasts. One that would begin after `now` has ended, unless it is endless. */
 export const lasts = (until: number, lengthMs: number, now: number): boolean =>
-  now < until && !isInFuture(until - lengthMs, now);
+  now < until && (until === Number.POSITIVE_INFINITY || !isInFuture(until - lengthMs, now));
 
 /** Moves the times that lie in the future to `now`. */
 export function moveToNow(times: Float64Array, now: number): void {

@@ -20,6 +20,7 @@ import type { QuotaOptions } from '../admission/quotas.ts';
 import type { CountedRequest, Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { ResolverDeps } from '../admission/resolver.ts';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
+import { BackgroundQueues } from '../origins/background.ts';
 import type { OriginClient } from '../origins/origin.ts';
 import { type CachePolicy, cachePolicyOf } from '../semantics/cache-policy.ts';
 import type { Heuristic } from '../semantics/freshness.ts';
@@ -60,6 +61,7 @@ export class EdgeContext {
     Record<'head' | 'key' | 'variant' | 'variants' | 'ranges' | 'body' | 'progress', Limit>
   >;
   readonly streams: ProxiedStreams;
+  readonly background: BackgroundQueues;
   readonly stalePolicy: StaleIfErrorPolicy;
   /** Set if HTTP threads serve the connections. */
   threads: ThreadWatcher | undefined;
@@ -83,6 +85,7 @@ export class EdgeContext {
       progress: declareLimit(deps.metrics, 'request.progress', { max: PROGRESS_MS }),
     };
     this.streams = new ProxiedStreams(options.maxConnections, deps.metrics);
+    this.background = new BackgroundQueues(deps);
     this.stalePolicy = new StaleIfErrorPolicy(deps, options.staleIfErrorSeconds);
   }
 

@@ -13,18 +13,22 @@ export interface Recorded extends Observed {
 
 /**
  * Fetches a response for a comparison, past the cache. Of one above `limit.bytes`, only the head counts. Returns
- * `undefined` if the origin fails, responds with 5xx, 408 or 429, or takes longer than `limit.ms`, real time.
+ * `undefined` if the origin fails, responds with 5xx, 408 or 429, or takes longer than `limit.ms`, real time. Unless a
+ * client awaits it, it is a background request, and also returns `undefined` while those pause.
  */
 export async function fetchSample(
-  { deps: { origin, clock } }: EdgeContext,
+  { deps: { origin, clock }, background }: EdgeContext,
   { resolved, path, headers: fields, requester }: UpstreamRequest,
-  limit: { readonly ms: number; readonly bytes: number },
+  limit: { readonly ms: number; readonly bytes: number; readonly isAwaited?: boolean },
   signal = new Cancellation(),
 ): Promise<Recorded | undefined> {
   const cancel = clock.after(limit.ms, () => signal.abort(new PresageError('CANCELLED')));
   try {
     const how = { method: 'GET', network: requester.network, isDispensable: true, signal };
-    const response = await origin.fetch({ ...underRules(resolved, path, fields), ...how });
+    const send = () => origin.fetch({ ...underRules(resolved, path, fields), ...how });
+    const response = await (limit.isAwaited
+      ? send()
+      : background.of(resolved).fetch({ priority: 'check', signal }, send));
     const { status, headers, length } = response;
     signal.addEventListener('abort', () => response.body.destroy());
     const body =

@@ -87,6 +87,7 @@ export class ShadowFills {
     if (pause?.site !== resolved.site || pause.until <= now) {
       const hasCredentials = request.hasAuthorization || request.needsForwardAuth || resolved.signed;
       if (hasCredentials || !this.#context.options.makesBackgroundRequests) return enterUncompared(shadowed);
+      if (this.#context.background.of(live.resolved).pausedMs > 0) return count(shadowed, { skipped: 1 });
       if (await this.#fillShared(shadowed, received, shared)) return;
       this.#paused.set(resolved.key16, { site: resolved.site, until: now + PAUSE_MS });
     }

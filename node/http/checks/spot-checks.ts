@@ -167,7 +167,10 @@ export class SpotChecks implements Chooser {
     if (!check || check.stored !== hit.source.stored) return hit;
     this.#active += 1;
     check.record.counts.requests += 1;
-    const actual = await fetchSample(this.#context, unchangedRequest(this.#context, exchange), LIMIT);
+    const actual = await fetchSample(this.#context, unchangedRequest(this.#context, exchange), {
+      ...LIMIT,
+      isAwaited: true,
+    });
     // A replacement may fail. The difference is counted by then.
     void Promise.resolve(actual && this.#compare(check, actual))
       .catch(() => undefined)
@@ -208,7 +211,8 @@ export class SpotChecks implements Chooser {
     // A registry counts each request for a manifest against its limit.
     const isRationed =
       effectiveRules.settings.originAuth?.kind === 'registry' || this.#fills.pauses.has(key16);
-    if (isRationed || namedHashOf(key)) return false;
+    const isPaused = this.#context.background.of({ site, effectiveRules }).pausedMs > 0;
+    if (isRationed || isPaused || namedHashOf(key)) return false;
     if ((origin.conditionOf?.(originsOf(site, effectiveRules.settings)) ?? 'well') !== 'well') return false;
     if (this.#budget.available(now) < 1) return false;
     const own = this.#networks.get(client.prefixHash) ?? new TokenBucket(NETWORK_RATE, now);

@@ -28,7 +28,7 @@ import { backgroundRequest, detached, fieldsSelecting } from './requests.ts';
 // - A failure of the origin is no evidence against the signer. Nor is the refusal of a background request.
 // - A replica that the origin contradicts is replaced or dropped.
 
-/** Maximum number of concurrent audits. Further ones are skipped. */
+/** Maximum number of concurrent audits of a site. Further ones are skipped. */
 const ACTIVE_MAX = 64;
 /**
  * Statuses that result from the range, the conditions or the rate of requests, and prove nothing about the resource.
@@ -42,7 +42,8 @@ export class Auditor {
   readonly #context: EdgeContext;
   readonly #complete: (request: FillRequest) => Promise<unknown>;
   readonly #limit: Limit;
-  #active = 0;
+  /** By site, because the audits of one may wait long for its origin. */
+  readonly #active = new Map<string, number>();
 
   /** `complete` runs a fill without a client. */
   constructor(context: EdgeContext, complete: (request: FillRequest) => Promise<unknown>) {
@@ -50,7 +51,7 @@ export class Auditor {
     this.#complete = complete;
     this.#limit = declareLimit(context.deps.metrics, 'origin.audits', {
       max: ACTIVE_MAX,
-      used: () => this.#active,
+      used: () => Math.max(0, ...this.#active.values()),
     });
   }
 
@@ -61,12 +62,13 @@ export class Auditor {
     if (!this.#context.deps.cluster?.audits?.selects(replica.site, stored.lifetimeMs)) return;
     const selecting = this.#requestFor(request, replica);
     if (!selecting) return;
-    if (this.#active >= ACTIVE_MAX) return void this.#limit.reject();
-    this.#active += 1;
+    const active = () => this.#active.get(replica.site) ?? 0;
+    if (active() >= ACTIVE_MAX) return void this.#limit.reject();
+    this.#active.set(replica.site, active() + 1);
     const details = { stored, source: replica.source, staleIfError: true };
     // The origin client counts failures.
     await this.#complete(fillFor('audit', detached(selecting, OWN_NETWORK), details)).catch(() => undefined);
-    this.#active -= 1;
+    this.#active.set(replica.site, active() - 1);
   }
 
   /**

@@ -3,8 +3,6 @@ import { sliceOf } from '../../../protocol/core/slices.ts';
 import { needsClient } from '../../../protocol/sites/origins.ts';
 import type { PeerUse } from '../cache/cluster.ts';
 import type { OriginResponse } from '../origins/origin.ts';
-import { retryDelayMs } from '../semantics/date.ts';
-import { firstOf } from '../semantics/fields.ts';
 import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
 import { FACTS } from '../semantics/variants.ts';
 import type { FillDetails, FillRequest, UpstreamRequest } from './fill.ts';
@@ -122,12 +120,8 @@ export function extentOf(request: FillRequest): Exclude<PurposeTraits['extent'],
 /** Tells a replication how the origin has responded. */
 export function reportResponse(
   { replication }: FillRequest,
-  { status, headers, receivedAt }: OriginResponse,
+  { status }: OriginResponse,
   firstByteMs: number,
 ): void {
-  replication?.responded?.({
-    status,
-    firstByteMs,
-    retryAfterMs: retryDelayMs(firstOf(headers, 'retry-after'), receivedAt),
-  });
+  replication?.responded?.({ status, firstByteMs });
 }

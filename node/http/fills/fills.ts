@@ -27,6 +27,7 @@ import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { keyedNames, unknownPartOf, variantFor } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
 import { Auditor } from './auditor.ts';
+import { turnOf } from './background-turn.ts';
 import { Cacheability } from './cacheability.ts';
 import { CommonVariants } from './common-variants.ts';
 import { endOf } from './endless.ts';
@@ -131,6 +132,7 @@ export class Fills {
       ) {
         running.waiters.add(request.requester);
         if (!request.replication) running.hurry();
+        if (!turnOf(request)) running.waiters.unawaited.abort(ABANDONED);
         return { fill: running, leader: false };
       }
       this.withdraw(running);

@@ -20,6 +20,7 @@ import { isRemoved } from '../semantics/removals.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { unkeyedNames, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
 import type { Auditor } from './auditor.ts';
+import { turnOf } from './background-turn.ts';
 import type { Fill, FillOutcome, FillRequest } from './fill.ts';
 import {
   extentOf,
@@ -68,7 +69,7 @@ const FORMER_CONFIG = 'former';
 
 /** The fill or the single client for which an origin request is sent. */
 interface Sender extends Pick<Fill, 'ticket'> {
-  readonly waiters: Pick<OriginRequest, 'queued'> & { readonly signal: Signal };
+  readonly waiters: Pick<OriginRequest, 'queued'> & { readonly signal: Signal; readonly unawaited?: Signal };
 }
 
 type PeerHooks = Pick<Parameters<PeerFill['fill']>[1], 'onSlowerPeers' | 'onOffer'>;
@@ -115,6 +116,8 @@ export class Upstream {
     const { cluster } = this.#context.deps;
     const use = peerUseOf(request);
     if (!use || !cluster?.hasPeers() || !mayUseParent(request)) return undefined;
+    // A parent must not carry a background request past a pause.
+    if (turnOf(request) && this.#context.background.of(request.resolved).pausedMs > 0) return undefined;
     return cluster.parents?.routeFor(request.resolved, request.headers, use);
   }
 
@@ -375,6 +378,7 @@ export class Upstream {
     });
     if (!answer) return undefined;
     const { response, ...parent } = answer;
+    if (turnOf(request)) this.#context.background.of(request.resolved).observe(response);
     const receivedAt = Math.max(0, demand.now() - (parent.sharedForMs ?? 0));
     reportResponse(request, response, clock.monotonic() - startedAt);
     return {
@@ -386,7 +390,17 @@ export class Upstream {
     };
   }
 
-  #send(
+  /** Sends the request of a client at once, and any other in its turn. */
+  #send(request: FillRequest, fields: Fields, sender: Sender, method?: 'GET' | 'HEAD'): Promise<Fetched> {
+    const turn = turnOf(request);
+    const send = () => this.#sendNow(request, fields, sender, method);
+    if (!turn) return send();
+    const { signal, unawaited } = sender.waiters;
+    const queue = this.#context.background.of(request.resolved);
+    return queue.run({ ...turn, signal, unawaited }, send, ({ response }) => response);
+  }
+
+  #sendNow(
     request: FillRequest,
     fields: Fields,
     { ticket, waiters }: Sender,

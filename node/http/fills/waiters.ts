@@ -9,6 +9,8 @@ const GRACE_MS = 500;
 
 /** The clients, peers and background tasks that wait for one fill. Cancels the fetch when the last one leaves. */
 export class Waiters {
+  /** Aborts when a client joins, whose request must not wait in the queue of background requests. */
+  readonly unawaited = new Cancellation();
   readonly #clock: Clock;
   readonly #cancellation = new Cancellation();
   /** Each requester with the listener on its signal. */

@@ -191,13 +191,17 @@ export class ListedFiles {
     signal: AbortSignal,
   ): Promise<{ status: number; size?: number | undefined; failure?: PreloadFailure | undefined }> {
     const request = this.#requestFor(file);
-    const response = await this.#context.deps.origin.fetch({
-      ...underRules(request.resolved, request.path, request.headers),
-      method: 'HEAD',
-      network: OWN_NETWORK,
-      isDispensable: true,
-      signal,
-    });
+    const send = () =>
+      this.#context.deps.origin.fetch({
+        ...underRules(request.resolved, request.path, request.headers),
+        method: 'HEAD',
+        network: OWN_NETWORK,
+        isDispensable: true,
+        signal,
+      });
+    const response = await this.#context.background
+      .of(request.resolved)
+      .fetch({ priority: 'soon', signal }, send);
     response.body.resume();
     const { status, length, receivedAt } = response;
     // Many servers refuse HEAD alone, or leave out fields.

@@ -1,5 +1,6 @@
 import { prefetchesFromOrigin } from '../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { lasts } from '../../../protocol/core/clock-steps.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
@@ -101,7 +102,7 @@ export class Prefetcher {
   served({ request, resolved }: CountedRequest, at: number, served: Served): void {
     const { status } = served;
     const { stored: used, isReusable = false } = served.source;
-    if (used && at < used.prefetchAt) return;
+    if (used && lasts(used.prefetchAt, REPEAT_MS, at)) return;
     const { site, key, path } = resolved;
     if (site.prefetch === false || request.method !== 'GET' || request.hasAuthorization) return;
     // If most clients have a variant of their own, none would use a prefetched one.

@@ -1,3 +1,4 @@
+import { lasts } from '../../../protocol/core/clock-steps.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
 import { tagOf } from '../../../protocol/core/ports/entries.ts';
@@ -28,7 +29,7 @@ export class PassedUrls {
   has(key16: Key16, nowMs: number): boolean {
     const slot = slotOf(key16);
     return (
-      nowMs < 1000 * Atomics.load(this.#words, slot + 1) &&
+      lasts(1000 * Atomics.load(this.#words, slot + 1), 0, nowMs) &&
       Atomics.load(this.#words, slot) === this.#digestOf(key16)
     );
   }

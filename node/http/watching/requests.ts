@@ -5,10 +5,10 @@ import { isNamedInWatch, pathOf } from '../../../protocol/sites/watching.ts';
 import { span } from '../../platform/terminal.ts';
 import { backgroundRequest } from '../fills/requests.ts';
 import { acceptOfIndex } from '../formats/indexes.ts';
+import { type BackgroundQueues, retryAfterMsOf } from '../origins/background.ts';
 import { discard } from '../origins/bodies.ts';
 import type { OriginClient, OriginResponse } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
-import { retryDelayMs } from '../semantics/date.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { digestOf, isManifest, namedHashOf } from '../semantics/named-content.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
@@ -16,6 +16,7 @@ import type { Validators } from './unreadable.ts';
 
 export interface RequestDeps {
   readonly origin: OriginClient;
+  readonly background: BackgroundQueues;
   /** This PoP's entry in Via. */
   readonly via: string;
 }
@@ -78,8 +79,8 @@ export class IndexRequests {
   }
 
   #fetch(method: string, key: ResourceKey, conditions: Fields): Promise<OriginResponse> {
-    const { origin, via } = this.#deps;
-    const site = this.#site;
+    const { origin, background, via } = this.#deps;
+    const [site, signal] = [this.#site, this.#signal];
     const { resolved, path, headers } = backgroundRequest(
       via,
       site,
@@ -96,13 +97,14 @@ export class IndexRequests {
     this.count += 1;
     const request = underRules(resolved, path, [...headers, ...conditions]);
     // As for a fill, the origin gets the credentials of this PoP.
-    return origin.fetch({ ...request, method, fills: 'resource', isDispensable: true, signal: this.#signal });
+    const send = () => origin.fetch({ ...request, method, fills: 'resource', isDispensable: true, signal });
+    return background.of(resolved).fetch({ priority: 'soon', isPatient: true, signal }, send);
   }
 }
 
 const isFailing = (status: number): boolean => (status >= 500 && status !== 501) || status === 429;
 
-/** Longest time for which Retry-After is obeyed, real ms. */
+/** Longest time for which Retry-After delays the next scheduled check of its index, real ms. */
 const RETRY_AFTER_MAX_MS = 86_400_000;
 
 /** See `CheckOutcome.failure`. */
@@ -112,7 +114,7 @@ export function refusalOf(key: ResourceKey, { status, headers, receivedAt }: Ori
   const hint = target ? `; name ${target} in \`watch\`, or its host in \`follow\`` : '';
   const code = isFailing(status) ? 'ORIGIN_UNREACHABLE' : 'CONTENT_UNCACHEABLE';
   const message = `the origin responded to ${key} with status ${status}`;
-  const statedMs = status >= 400 ? retryDelayMs(firstOf(headers, 'retry-after'), receivedAt) : 0;
+  const statedMs = status >= 400 ? retryAfterMsOf({ status, headers, receivedAt }) : 0;
   if (statedMs <= 0)
     return new PresageError(code, message + hint, { status, ...(status === 429 && { retryAfterMs: 0 }) });
   const retryAfterMs = Math.min(statedMs, RETRY_AFTER_MAX_MS);

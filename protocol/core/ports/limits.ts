@@ -220,10 +220,15 @@ export const LIMITS = {
     '640',
     'Connections to `p2p.listen` that are not admitted yet; half are reserved for the addresses of members. The address with the most loses its oldest.',
   ),
+  'origin.background': limit(
+    'count',
+    '64',
+    'Background requests that await the response of one origin. Further ones wait. Rejected are those that [a pause](origin-requests.md#their-pace) has ended.',
+  ),
   'origin.audits': limit(
     'count',
     '64',
-    'Replicas from peers that are being compared with the origin. Further audits are skipped.',
+    'Replicas of one site from peers that are being compared with the origin. Further audits are skipped.',
   ),
 
   // Demand and replication

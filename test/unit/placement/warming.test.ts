@@ -94,41 +94,42 @@ describe('Warming after a purge', () => {
   });
 });
 
-describe('OriginPace', () => {
+describe('The pace of warming', () => {
   const atFullPace = () => {
-    const pace = new OriginPace(100);
-    for (let response = 0; response < 20; response += 1) pace.responded(120, 0);
+    const pace = new OriginPace();
+    pace.beginWarming(100);
+    for (let response = 0; response < 20; response += 1) pace.warmed(120, 0);
     return pace;
   };
 
   it('starts with one request, and shares a few among the PoPs', () => {
-    expect(new OriginPace(100).concurrency(1)).toBe(1);
-    expect([1, 5, 300].map((pops) => atFullPace().concurrency(pops))).toEqual([4, 2, 1]);
+    expect(new OriginPace().warmingConcurrency(1)).toBe(1);
+    expect([1, 5, 300].map((pops) => atFullPace().warmingConcurrency(pops))).toEqual([4, 2, 1]);
     expect(concurrencyOf(3)).toBe(3);
   });
 
   it('rests for as long as a slow response took', () => {
     const pace = atFullPace();
-    pace.responded(900, 5_000);
-    expect([pace.concurrency(1), pace.resumesAt]).toEqual([1, 5_900]);
+    pace.warmed(900, 5_000);
+    expect([pace.warmingConcurrency(1), pace.warmingResumesAt]).toEqual([1, 5_900]);
   });
 
   it('doubles its pause up to a minute, and counts concurrent failures once', () => {
     const pace = atFullPace();
     const pauses = Array.from({ length: 8 }, () => {
-      const now = pace.resumesAt;
-      pace.failed(now);
-      pace.failed(now);
-      return (pace.resumesAt - now) / 1000;
+      const now = pace.warmingResumesAt;
+      pace.warmingFailed(now);
+      pace.warmingFailed(now);
+      return (pace.warmingResumesAt - now) / 1000;
     });
     expect(pauses).toEqual([1, 2, 4, 8, 16, 32, 60, 60]);
-    expect(pace.concurrency(1)).toBe(1);
+    expect(pace.warmingConcurrency(1)).toBe(1);
   });
 
   it('obeys Retry-After', () => {
     const pace = atFullPace();
-    pace.failed(0, 20_000);
-    expect(pace.resumesAt).toBe(20_000);
+    pace.responded(429, 20_000, 0);
+    expect(pace.warmingResumesAt).toBe(20_000);
   });
 });
 

@@ -1,0 +1,16 @@
+import type { Turn } from '../origins/background.ts';
+import type { FillRequest } from './fill.ts';
+import { isOwnRequest } from './fill-request.ts';
+import { PURPOSES } from './purposes.ts';
+
+/** Returns how a fill waits for its origin, or `undefined` if it is for a client. */
+export function turnOf(request: FillRequest): Turn | undefined {
+  if (!isOwnRequest(request)) return undefined;
+  const { purpose, replication, headers } = request;
+  if (purpose === 'audit') return { priority: 'check', isPatient: true };
+  // A client of that peer waits for the slice.
+  if (purpose === 'peer' && !headers.some(([name]) => name === 'sec-purpose')) return undefined;
+  // Preloads and lazy scripts work through lists of their own, which a pause must not use up.
+  const isPatient = purpose === 'release' || (purpose === 'copy' && !replication);
+  return { priority: PURPOSES[purpose].isBulk ? 'bulk' : 'soon', isPatient };
+}
