@@ -1,5 +1,6 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { lasts } from '../../../protocol/core/clock-steps.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
 import type { CountedRequest } from '../admission/request.ts';
@@ -56,7 +57,7 @@ export class RepeatedHeaders {
     stored: StoredResponse | undefined,
     now: number,
   ): void {
-    if (stored && now < stored.countedUntil) return;
+    if (stored && lasts(stored.countedUntil, COUNT_AGAIN_MS, now)) return;
     if (stored) stored.countedUntil = now + COUNT_AGAIN_MS;
     const { clientHeaders } = request;
     const type = typeOf(key);

@@ -6,7 +6,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
+import { readCertificate } from '../../../node/cluster/files.ts';
+import { openOperator } from '../../../node/cluster/issue.ts';
 import { obtainZoneKey } from '../../../node/dns/zones/keys.ts';
+import { tryLink } from '../../../node/p2p/operator/connect.ts';
+import type { ClusterLink } from '../../../node/p2p/operator/link.ts';
+import { install, renewDue } from '../../../node/p2p/operator/renewal.ts';
+import { issueCertificate, NEVER_MS } from '../../../protocol/cluster/membership/certificate.ts';
 import { startInterrupter } from '../../acme/interrupter.ts';
 import { Issuer } from '../../acme/issuer.ts';
 import { httpsOf, startPebble } from '../../acme/pebble.ts';
@@ -16,6 +22,7 @@ import { type Daemon, http, scratch, until } from '../../e2e/daemon.ts';
 import { askSigned } from '../../e2e/dns/signed.ts';
 import { startOrigin, type TestOrigin } from '../../e2e/origin.ts';
 import { resolve } from '../../e2e/resolver.ts';
+import { presage } from '../../support/command.ts';
 import { freePort } from '../../support/ports.ts';
 import { IS_LONG, installed } from '../../support/programs.ts';
 import { type Anchor, validate, wire } from '../../unit/dns/validator.ts';
@@ -136,6 +143,34 @@ describe.runIf(installed('pebble', 'openssl'))('A cluster without an operator', 
 
   it('works on its first day', expectAllToWork);
 
+  it('has a certificate extended that an earlier release has limited, but not one that the operator has', async () => {
+    const operator = await openOperator(directory);
+    const via = cluster.pops[0]?.ready.p2p?.split(',') ?? [];
+    const linked = async <T>(work: (link: ClusterLink) => Promise<T>): Promise<T> => {
+      const { link, failure } = await tryLink(operator, { via });
+      if (!link) throw failure;
+      return work(link).finally(() => link.close());
+    };
+    const renew = (...args: string[]) =>
+      presage(['keys', 'renew', 'pop1', '--dir', directory, '--via', `${via[0]}`, ...args]);
+    const asks = async () =>
+      (await presage(['status', '--data-dir', `${cluster.pops[0]?.dataDir}`])).out.includes(
+        '`presage apply` once',
+      );
+    const previous = await readCertificate(join(directory, 'pop0.pem'));
+    const notBefore = now();
+    const certificate = { ...previous, notBefore, expiry: notBefore + 365 * DAY_MS };
+    await linked((link) =>
+      install(operator, link, { certificate, previous, signed: issueCertificate(certificate, operator.key) }),
+    );
+    await renew('--days', '365');
+    expect(await asks()).toBe(true);
+    expect(await linked((link) => renewDue(operator, link, now()))).toMatchObject([
+      { name: 'pop0', expiry: NEVER_MS, delivered: true },
+    ]);
+    expect([await asks(), (await renew()).out]).toEqual([false, expect.stringContaining('9999')]);
+  });
+
   it.each([
     { wrong: [0], hours: 8 },
     { wrong: ALL, hours: 87_600 },
@@ -160,10 +195,19 @@ describe.runIf(installed('pebble', 'openssl'))('A cluster without an operator', 
     expect(await versionsOf(path)).toEqual(changed);
   });
 
+  it('takes in a PoP that has started with its clock ahead', async () => {
+    await cluster.pops[2]?.stop();
+    await setClocks([2], 8 * HOUR_MS);
+    await cluster.restart(2);
+    await sleep(2_500);
+    await setClocks([2], 0);
+    await expectAllToWork();
+  });
+
   it.each(IS_LONG ? [1, 2, 3, 4, 5, 6, 7, 8, 9, 10] : [1, 10])('works after %d years', async (years) => {
     passedMs = years * 366 * DAY_MS;
     await setClocks(ALL, 0);
-    if (years === 10) {
+    if (IS_LONG && years === 10) {
       await cluster.pops[1]?.stop('SIGKILL');
       await cluster.restart(1);
     }

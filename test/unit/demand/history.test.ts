@@ -176,3 +176,14 @@ test('History distributes a region’s share by that region’s daily profile', 
     }
   }
 });
+
+test('History counts the present again after the clock was ahead, and keeps the past', () => {
+  const history = new History();
+  const start = 1_000 * HOUR;
+  for (const [sequence, from] of [start - HOUR, start + 8 * HOUR, start].entries()) {
+    history.now = from + 60_000;
+    history.add(summary('a', sequence, from, history.now, [[1, EU, 30]]));
+  }
+  expect(history.series(key(1), EU, 'minute', history.now)?.values.at(-1)).toBe(30);
+  expect(history.series(key(1), EU, 'hour', start + 10 * HOUR)?.values.filter(Boolean)).toEqual([30, 30]);
+});
