@@ -135,7 +135,7 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
     });
   }
   if (problems.length > 0) throw invalid(problems);
-  const fitted = fitTransfer(values, fitCaches(values, fitStorage(values, inheritTimeout(values, entries))));
+  const fitted = fitTransfer(values, fitCaches(values, fitStorage(values, coverPasses(values, entries))));
   const unused = joined ? [...(values.get('origin') ? ['origin'] : []), ...Object.keys(tables)] : [];
   if (unused.length > 0)
     warnings.push(
@@ -165,13 +165,20 @@ function joinedSettings(inputs: Inputs): Inputs | undefined {
   return { ...inputs, file, fromFile: flatten(readToml(file).table) };
 }
 
-/** Lets an `http.originTimeout` that the operator has set replace the default of `http.passTimeout`. */
-function inheritTimeout(values: Map<ConfigPath, unknown>, entries: readonly ConfigEntry[]): ConfigEntry[] {
-  const set = entries.find(({ key, source }) => key === 'http.originTimeout' && source !== 'default');
+/** Lets an `http.originTimeout` or `http.originConnections` that the operator has set cover the passed requests too. */
+function coverPasses(values: Map<ConfigPath, unknown>, entries: readonly ConfigEntry[]): ConfigEntry[] {
+  const stated = (path: ConfigPath) =>
+    entries.find(({ key, source }) => key === path && source !== 'default');
+  const timeout = stated('http.originTimeout');
   return entries.map((entry) => {
-    if (!set || entry.key !== 'http.passTimeout' || entry.source !== 'default') return entry;
-    values.set(entry.key, values.get(set.key));
-    return { ...entry, value: set.value };
+    if (entry.source !== 'default') return entry;
+    if (entry.key === 'http.passTimeout' && timeout) {
+      values.set(entry.key, values.get(timeout.key));
+      return { ...entry, value: timeout.value };
+    }
+    if (entry.key !== 'http.passConnections' || !stated('http.originConnections')) return entry;
+    values.set(entry.key, 0);
+    return { ...entry, value: '0' };
   });
 }
 

@@ -163,8 +163,8 @@ export const KEYS = {
   ),
   'http.collapseTimeout': key(
     KINDS.duration,
-    '500ms',
-    'Time after which a client stops waiting for the response to another one, unless the URL is known to be shareable.',
+    '5s',
+    'Time for which a request waits for the response to another one. Then all go to the origin, or for a cacheable URL, a few.',
   ),
   'http.originConnectTimeout': key(
     KINDS.duration,
@@ -199,7 +199,12 @@ export const KEYS = {
   'http.originConnections': key(
     KINDS.positive,
     256,
-    'Maximum connections to one origin, besides tunnels, event streams and gRPC. One client network gets at most half.',
+    'Maximum connections to one origin that fill the cache. One client network gets at most half.',
+  ),
+  'http.passConnections': key(
+    KINDS.count,
+    4096,
+    'Maximum connections to one origin for requests that are passed on, besides tunnels, event streams and gRPC. With 0, or if only http.originConnections is set, that covers them too.',
   ),
   'http.connections': key(
     KINDS.positive,

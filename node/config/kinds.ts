@@ -200,6 +200,7 @@ export const KINDS = {
       'expected a header name such as "x-api-key", a prefix such as "x-app-*", or an exception such as "!cookie"',
     )(raw).toLowerCase(),
   ),
+  count: number('a whole number', (value) => Number.isSafeInteger(value) && value >= 0),
   positive: number('a whole number above 0', (value) => Number.isSafeInteger(value) && value > 0),
   share: number('a number from 0 to 1', (value) => value >= 0 && value <= 1),
   speed: number('a number above 0 and at most 100000', (value) => value > 0 && value <= 100_000),

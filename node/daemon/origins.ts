@@ -47,6 +47,7 @@ export function openOrigins(config: Config, world: World, tracer: Tracer, onClos
     keepAliveMs: http.originKeepAlive,
     maxAgeMs: http.originMaxAge,
     connections: http.originConnections,
+    passConnections: http.passConnections,
   };
   const skipped = (origin: string): Problem[] => {
     const { isSkipped, failure } = health.of(origin);

@@ -88,6 +88,7 @@ export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Prob
     ...tokenProblems(pop.tokens.current, pop.clock.now(), pop.nameOf),
     ...pop.reloadProblems(),
     ...pop.origins.problems(pop.sites.all, pop.identity.name),
+    ...(pop.edge.core.context.deps.cluster?.parents?.problems() ?? []),
     ...pop.certificates.problems(),
     ...pop.zones.problems,
     ...pop.routing.problems(pop.operator.charters.current()),

@@ -23,11 +23,11 @@ import { Encodings } from './delivery/encodings.ts';
 import { Exchanges } from './exchanges.ts';
 import { Confirmations } from './fills/confirmations.ts';
 import { Fills } from './fills/fills.ts';
-import { Misses } from './fills/misses.ts';
 import { Slices } from './fills/slices/slices.ts';
 import { type ListenerGroup, Listeners } from './listeners/listeners.ts';
 import { type FindEncoded, MemoryHits } from './memory-hits.ts';
 import type { HttpRequest, HttpResponse } from './messages/messages.ts';
+import { Misses } from './misses/misses.ts';
 import { ListedFiles } from './prefetch/listed-files.ts';
 import { Prefetcher } from './prefetch/prefetcher.ts';
 import { Refresher } from './prefetch/refresher.ts';
@@ -142,11 +142,11 @@ export class Edge {
       checks,
       exchanges,
       authorizer: new Authorizer(context),
-      proxy: new OriginProxy(context, resolver, fills),
+      proxy: new OriginProxy(context, resolver, misses),
       cache,
       confirmations: new Confirmations(context, cache),
       misses,
-      slices: new Slices(context, cache, fills, misses.growth),
+      slices: new Slices(context, cache, fills, misses),
       delivery: new Delivery({
         via,
         pop,

@@ -139,6 +139,7 @@ export class Reports {
     this.#ahead.pulls.served(requested, served);
     if (resolved.site.watch) deps.watch?.(requested, served);
     if (shareable && !isRefusal(status) && weight !== 0) this.#context.repeated.count(requested, stored, at);
+    if (stored && stored.readers !== 'guests') stored.readers = request.mayBeMember ? 'members' : 'guests';
     if (shareable && stored) refresher.watch(stored, at);
     deps.observe({
       key16: resolved.key16,

@@ -9,12 +9,12 @@ import { type ClientChannel, type Delivery, sendPrepared } from './delivery/deli
 import { fixedReply, replyAboveRate } from './delivery/fixed-response.ts';
 import type { Exchanges, OpenExchange } from './exchanges.ts';
 import type { Confirmations } from './fills/confirmations.ts';
-import type { Misses } from './fills/misses.ts';
-import { resumed } from './fills/resumed-reply.ts';
+import { continuedReply } from './fills/continued-reply.ts';
 import type { Slices } from './fills/slices/slices.ts';
 import type { MemoryHits } from './memory-hits.ts';
 import type { ClientSocket } from './messages/messages.ts';
 import { PreparedResponse } from './messages/prepared-response.ts';
+import type { Misses } from './misses/misses.ts';
 import type { Authorizer } from './proxy/authorizer.ts';
 import type { OriginProxy } from './proxy/proxy.ts';
 import type { Reports } from './reports.ts';
@@ -104,7 +104,8 @@ async function choose(parts: Parts, exchange: OpenExchange): Promise<Reply> {
   const found = await lookUp(parts, exchange);
 
   // 5. Fetch: now, in the background, or if the stored body turns out to be lost.
-  if (!found.reply) return misses.fetch(exchange, found);
+  if (!found.reply || (found.stale && !misses.canRevalidate(exchange, found.stale)))
+    return misses.fetch(exchange, found);
   if (found.stale) void misses.revalidate(exchange, found.stale);
   const hit = orElse(found.reply, () => misses.fetch(exchange, { why: found.why }));
   return checks.sampled(exchange, hit, exchange.startedAt);
@@ -133,8 +134,14 @@ export async function replaced(
   return slices.complete(exchange, other);
 }
 
+/** Lets a reply continue from other sources if its body fails after the first byte. */
+const continued = (parts: Parts, exchange: Exchange, reply: Reply): Reply =>
+  continuedReply(parts.context, exchange, reply, (failed, failure) =>
+    replaced(parts, exchange, failed, failure),
+  );
+
 async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
-  const { context, slices, delivery, reports } = parts;
+  const { slices, delivery, reports } = parts;
   const { begun } = exchange.response;
   // The reply to a request that a thread has begun to serve is chosen, whatever has happened since.
   let next = begun
@@ -142,8 +149,7 @@ async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
     : await completed(parts, exchange, await choose(parts, exchange));
   for (;;) {
     const chosen = next;
-    const replace = (failure: unknown) => replaced(parts, exchange, chosen, failure);
-    const { reply, ended } = reports.watched(exchange, resumed(context, chosen, replace));
+    const { reply, ended } = reports.watched(exchange, continued(parts, exchange, chosen));
 
     // 6. Deliver.
     const sent = await delivery.send(reply, exchange, exchange);
@@ -155,7 +161,7 @@ async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
     }
 
     // The body has failed before its first byte, so the client can still get another reply.
-    next = await replace(sent.failure);
+    next = await replaced(parts, exchange, chosen, sent.failure);
   }
 }
 
@@ -165,5 +171,9 @@ export async function replyToChild(parts: Parts, exchange: Exchange): Promise<Re
   const { reply, ...found } = await lookUp(parts, exchange);
   const hit =
     reply?.source.stored && reply.source.kind === 'hit' && orElse(reply, () => misses.fetch(exchange, found));
-  return completed(parts, exchange, hit || (await misses.fetch(exchange, found)));
+  return continued(
+    parts,
+    exchange,
+    await completed(parts, exchange, hit || (await misses.fetch(exchange, found))),
+  );
 }

@@ -14,9 +14,18 @@ const CACHED_ROWS = 1_024;
 const MARKER = v.object({
   /** The names in Vary. */
   names: v.pipe(v.array(v.string()), v.readonly()),
-  /** Responses that only the cookies or parameters of their requests kept from the store, one for each variant. */
+  /** Responses that only the cookies or parameters of their requests kept from the store, by variant and names of cookies. */
   withheld: v.array(
-    v.object({ variant: v.string(), isShareable: v.boolean(), length: v.number(), fingerprint: v.string() }),
+    v.object({
+      variant: v.string(),
+      isShareable: v.boolean(),
+      length: v.number(),
+      fingerprint: v.string(),
+      /** Hashes of the names of the request's session cookies. */
+      cookies: v.optional(v.array(v.string()), []),
+      /** The time in which the response would be fresh, demand ms. Markers of 0.4.0 and earlier have none. */
+      fresh: v.optional(v.tuple([v.number(), v.number()]), [0, 0]),
+    }),
   ),
   /** Whether a request without cookies has got one of them, too. */
   isMatched: v.boolean(),
@@ -54,12 +63,12 @@ export class Markers {
   }
 
   /** Replaces a marker, unless `change` returns the same one. Each later `get` sees the result. */
-  update(name: string, change: (marker: Marker | undefined) => Marker): void {
+  update(name: string, change: (marker: Marker | undefined) => Marker | undefined): void {
     const { id, key } = this.#placeOf(name);
     void this.#row(key).then((row) => {
       const at = row.findIndex(([other]) => other === id);
       const marker = change(row[at]?.[1]);
-      if (marker === row[at]?.[1]) return;
+      if (!marker || marker === row[at]?.[1]) return;
       row.splice(at < 0 ? PER_ROW.max - 1 : at, 1);
       row.unshift([id, marker]);
       this.#table.put(key, row).catch(() => undefined);

@@ -143,6 +143,10 @@ const KINDS = {
   SECRET_UNUSABLE: { meaning: 'A secret is missing, unreadable or malformed.', subject: 'secret' },
   SECRET_REFUSED: { meaning: 'An origin refuses a secret.', subject: 'secret' },
   ORIGIN_SKIPPED: { meaning: 'One of several origins fails.', subject: 'origin' },
+  PARENT_SKIPPED: {
+    meaning: 'An origin fails the requests of a parent, and serves other PoPs.',
+    subject: 'site',
+  },
   SHARED_WRONGLY: {
     meaning:
       'Spot checks show that clients in several networks get other responses than the origin has for them.',

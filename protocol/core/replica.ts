@@ -1,4 +1,5 @@
 import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from './ids.ts';
+import { isDistress } from './origin-statuses.ts';
 
 /**
  * For each issuing PoP, the number of the last matching purge that was applied before the origin request. A replica is
@@ -239,6 +240,8 @@ export function newestReplica(
   let newest: Replica | undefined;
   for (const replica of replicas) {
     if ((variant !== undefined && replica.variant !== variant) || isParticular(replica.variant)) continue;
+    // The origin may refuse or fail only this PoP.
+    if (replica.status === 403 || isDistress(replica.status)) continue;
     if (newest && newest.receivedAt >= replica.receivedAt) continue;
     if (index.validity(replica) === 'valid') newest = replica;
   }

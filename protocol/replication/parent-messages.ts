@@ -20,11 +20,11 @@ export const ORIGIN_TIMES_MAX = 4_096;
 
 type Fields = Replica['headers'];
 
-/** Describes a client's request that goes without its cookies; see `node/http/fills/stripping.ts`. */
+/** Describes a client's request that goes without its cookies; see `node/http/misses/markers.ts`. */
 export interface Stripped {
   /** See `hasPersonalCookies`. */
   readonly isPersonal: boolean;
-  /** The response that it must get, unless the URL has been shared before or `stripCookies` applies. */
+  /** The response that it must get, unless `stripCookies` applies. */
   readonly expected?: { readonly length: number; readonly fingerprint: string } | undefined;
 }
 

@@ -1,9 +1,11 @@
 import { coverageOf, listed, patternOf } from './patterns.ts';
 
-/** The cookies of analytics, advertising and consent tools, which only scripts read. */
-const ANALYTICS_COOKIES: readonly string[] = [
-  '_ga _ga_* _gid _gat* _gcl_* __utm* __gads __gpi _fbp _fbc _pk_* _hj* _clck _clsk _uet* __hs* hubspotutk ajs_*',
-  'Optanon* CookieConsent cookieconsent_*',
-].flatMap((line) => line.split(' '));
+/** The cookies with which analytics and advertising count visits. No server is known to read them. */
+const COUNTING =
+  '_ga _ga_* _gid _gat _gat_* _gcl_* __utm* __gads __gpi _fbp _fbc _pk_* _hj* _clck _clsk _uet*';
+/** The cookies of such tools that name a person or record consent. Some servers adapt their pages to them. */
+const NAMING = '_gat* __hs* hubspotutk ajs_* Optanon* CookieConsent cookieconsent_*';
 
-export const isAnalyticsCookie = coverageOf(listed(ANALYTICS_COOKIES, patternOf));
+export const isCountingCookie = coverageOf(listed(COUNTING.split(' '), patternOf));
+
+export const isAnalyticsCookie = coverageOf(listed(`${COUNTING} ${NAMING}`.split(' '), patternOf));

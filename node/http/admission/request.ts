@@ -4,7 +4,7 @@ import type { Settings } from '../../../protocol/cluster/charter/rule-settings.t
 import { hasAddress } from '../../../protocol/cluster/charter/variables.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
-import { isAnalyticsCookie } from '../../../protocol/sites/analytics-cookies.ts';
+import { isAnalyticsCookie, isCountingCookie } from '../../../protocol/sites/analytics-cookies.ts';
 import { isNamed } from '../../../protocol/sites/conditions.ts';
 import { deciderOf, type EffectiveRules } from '../../../protocol/sites/effective-rules.ts';
 import { escapeBytes, isUsualSpelling, type Target } from '../../../protocol/sites/key.ts';
@@ -28,6 +28,8 @@ import { SIGNING_FIELDS, signsNarrowing } from '../semantics/signatures.ts';
 import type { Conditions } from '../semantics/validators.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
 import { canonicalEncodings, preferredCoding, SCHEME_FIELD } from '../semantics/vary.ts';
+import type { Lane } from './lane.ts';
+import { cookieNamesIn, laneOf } from './lane.ts';
 import type { RateTicket } from './rule-rates.ts';
 import { cookieNames, parametersOf, withKeyedCookies, withoutReplaced } from './shaping.ts';
 
@@ -61,6 +63,7 @@ export interface CountedRequest {
     | 'negotiation'
     | 'clientHeaders'
     | 'isIdentified'
+    | 'mayBeMember'
   >;
   readonly resolved: Resolved;
 }
@@ -109,6 +112,9 @@ export class EdgeRequest {
   /** The header lines before `key.cookies` was applied. */
   #withAllCookies: readonly string[] | undefined;
   #isRestored = false;
+  #lane: Lane | undefined;
+  #cookies: readonly string[] | undefined;
+  #sessionCookies: readonly string[] | undefined;
   #coding: Coding | 'identity' | undefined;
   #unknown: readonly string[] | undefined;
   #crossOrigin: readonly string[] | undefined;
@@ -179,6 +185,29 @@ export class EdgeRequest {
     if (key?.cookies) [this.#withAllCookies, this.raw] = [this.raw, withKeyedCookies(this.raw, key.cookies)];
     if (ignore?.includes('reload')) this.directives = Directives.NONE;
     if (authorize) [this.needsForwardAuth, this.hasAuthorization] = [true, false];
+  }
+
+  /** Decided at its first use, because a hit does not need it. */
+  get lane(): Lane {
+    this.#lane ??= laneOf(this);
+    return this.#lane;
+  }
+
+  /** Names of the cookies that the origin gets if the request is passed on. */
+  get cookies(): readonly string[] {
+    this.#cookies ??= cookieNamesIn(this.mustRestore ? this.allCookies : this.#received('cookie').join(';'));
+    return this.#cookies;
+  }
+
+  /** Those of `cookies` that an origin may read, in order. */
+  get sessionCookies(): readonly string[] {
+    this.#sessionCookies ??= this.cookies.filter((name) => !isCountingCookie(name)).sort();
+    return this.#sessionCookies;
+  }
+
+  /** Whether the origin may have another response for this client than for guests, and no rule says otherwise. */
+  get mayBeMember(): boolean {
+    return !this.resolved?.effectiveRules.settings.stripCookies && this.sessionCookies.length > 0;
   }
 
   /** Names of the cookies that `key.cookies` keeps from the origin. */

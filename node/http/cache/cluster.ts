@@ -1,7 +1,8 @@
 import type { Key16, PopId, SiteId } from '../../../protocol/core/ids.ts';
+import type { Problem } from '../../../protocol/core/problems.ts';
 import type { ArrivingReplica, NamedPop, Replica, ReplicaSource } from '../../../protocol/core/replica.ts';
 import type { FetchSource } from '../../../protocol/placement/miss-cost.ts';
-import type { ChildRequest } from '../../../protocol/replication/parent-messages.ts';
+import type { ChildRequest, Stripped } from '../../../protocol/replication/parent-messages.ts';
 import type { Audits } from '../../../protocol/replication/provenance/audits.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
@@ -84,17 +85,15 @@ export interface PeerFill {
   ): Promise<ArrivingReplica | 'uncacheable' | undefined>;
 }
 
-/** Resolves when another PoP has shown that it runs, with the time that this usually takes, real ms. Never rejects. */
-export type Pulse = () => Promise<number>;
-
 /** A GET that a fill leaves to its parents. */
-export interface ParentRequest extends Pick<ChildRequest, 'path' | 'headers' | 'isBackground' | 'stripped'> {
+export interface ParentRequest extends Pick<ChildRequest, 'path' | 'headers' | 'isBackground'> {
+  readonly stripped?: Stripped | undefined;
   readonly requester: Requester;
   readonly source: Replica['source'];
   readonly signal: Signal;
   readonly interim: OriginRequest['interim'];
-  /** Reports the parent whose head is awaited, if any. */
-  waitsFor(pulse: Pulse | undefined): void;
+  /** Whether a response is one for all clients, and so may continue another. */
+  isShareable(response: OriginResponse): boolean;
   /** Sends it to the origin, with other headers, if the parents fail during the body. */
   direct(headers: Fields): Promise<OriginResponse>;
 }
@@ -121,13 +120,24 @@ export interface ParentRoute {
    * response to a background or stripped request is of no use. Absent if the site takes no byte before its hash.
    */
   fetch?(request: ParentRequest): Promise<FromParent | undefined>;
+  /** Reports the origin's status for a request that went directly after `fetch`. */
+  wentDirectly?(status: number): void;
+}
+
+/** A request that another PoP may see. */
+export interface LeavingRequest {
+  readonly lane: 'anonymous';
+  readonly resolved: Resolved;
+  readonly headers: Fields;
 }
 
 export interface ParentFinder {
-  /** Returns `undefined` if a request should go directly. */
-  routeFor(resolved: Resolved, headers: Fields, use: PeerUse): ParentRoute | undefined;
+  /** Names the parents that are skipped because the origin fails them. */
+  problems(): Problem[];
+  /** Returns `undefined` if a request should go directly. One that `isDirect` does, unless this PoP cannot reach the origin. */
+  routeFor(request: LeavingRequest, use: PeerUse, isDirect: boolean): ParentRoute | undefined;
   /** Returns the time that the first parent adds to an average miss of a site. */
   detourMs(site: Resolved['site']): number;
-  /** Reports how long the origin has taken for a direct request. */
-  measured(site: SiteId, firstByteMs: number): void;
+  /** Reports how the origin has answered a direct request. A timeout counts as 504. */
+  measured(site: SiteId, status: number, firstByteMs: number): void;
 }

@@ -21,7 +21,7 @@ import type { CountedRequest, Resolved, ResolvedRequest } from '../admission/req
 import type { ResolverDeps } from '../admission/resolver.ts';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
 import { BackgroundQueues } from '../origins/background.ts';
-import type { OriginClient } from '../origins/origin.ts';
+import type { OriginClient, OriginResponse } from '../origins/origin.ts';
 import { type CachePolicy, cachePolicyOf } from '../semantics/cache-policy.ts';
 import type { Heuristic } from '../semantics/freshness.ts';
 import { RANGES_MAX } from '../semantics/ranges.ts';
@@ -104,6 +104,15 @@ export class EdgeContext {
       response,
       ruleOf(site, effectiveRules, key, this.options.heuristic, this.#sidecars.has(key)),
       now,
+    );
+  }
+
+  /** Returns the cache policy of the file of which a response is a part, or which it confirms. */
+  policyOfWhole(resolved: Resolved, { status, headers, receivedAt }: OriginResponse): CachePolicy {
+    return this.cachePolicyOf(
+      resolved,
+      { status: status === 206 || status === 304 ? 200 : status, headers },
+      receivedAt,
     );
   }
 
@@ -202,7 +211,7 @@ export interface EdgeOptions {
   readonly geoDatabase?: string | undefined;
   /** Idle timeout of client connections, real ms. */
   readonly clientTimeoutMs: number;
-  /** Maximum wait for the response to another request, unless the URL is known to be shareable, real ms. */
+  /** The interval of a `Lock`, real ms. */
   readonly collapseTimeoutMs: number;
   /** Maximum number of concurrent client connections. */
   readonly maxConnections: number;
@@ -223,7 +232,7 @@ export interface EdgeOptions {
 
 export const EDGE_DEFAULTS = {
   clientTimeoutMs: 60_000,
-  collapseTimeoutMs: 500,
+  collapseTimeoutMs: 5_000,
   maxConnections: 16_384,
   originConnections: 256,
   maxBodyBytes: 1024 ** 4,

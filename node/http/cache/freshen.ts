@@ -1,7 +1,6 @@
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { areStorable } from '../../../protocol/core/wire/http-metadata.ts';
 import type { Resolved } from '../admission/request.ts';
-import { type StoringRequest, whyNotStored } from '../semantics/cache-policy.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { confirms, freshenedFields } from '../semantics/validators.ts';
@@ -23,23 +22,20 @@ export type Freshened =
 /**
  * Updates a stored response from a 304 or a response to HEAD (RFC 9111 §4.3.4). Returns `undefined` if it must be fetched
  * again instead: the update is for another representation, or adds surrogate keys, which the purge fence of the stored
- * response does not cover.
+ * response does not cover. The update must answer a shared request, or that of the person whose variant this is.
  */
 export async function freshen(
   context: EdgeContext,
-  request: StoringRequest,
   resolved: Resolved,
   stored: StoredResponse,
   { ticket, response, requestedAt, receivedAt }: Fetched,
 ): Promise<Freshened | undefined> {
-  // The update may have headers of this client, and the stored `public` says nothing about those.
-  if (request.hasAuthorization) return undefined;
   const update = storedFields(response, []);
   if (stored.isUnconfirmed || !confirms(update, stored.headers, response.receivedAt)) return undefined;
   const kept = stored.headers.filter(([name]) => name !== 'set-cookie' || stored.setsCookie);
   const headers = freshenedFields(kept, update);
   const policy = context.cachePolicyOf(resolved, { status: stored.status, headers }, response.receivedAt);
-  if (whyNotStored(request, policy)) return { kind: 'personal', headers };
+  if (policy.refusal) return { kind: 'personal', headers };
   const shared = headers.filter(([name]) => !policy.omit.includes(name));
   const known = new Set(surrogateKeysOf(stored.headers));
   if (surrogateKeysOf(update).some((key) => !known.has(key)) || !areStorable(shared)) return undefined;

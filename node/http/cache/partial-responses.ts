@@ -28,13 +28,10 @@ interface Context {
 }
 
 /** One range of a file. */
-export interface Fragment {
+export interface PartialResponse extends Aged {
   readonly range: ContentRange;
   readonly headers: Fields;
   readonly body: Buffer;
-}
-
-export interface PartialResponse extends Fragment, Aged {
   readonly ticket: FetchTicket;
   readonly variant: string;
 }
@@ -131,7 +128,7 @@ export class PartialResponses {
     // After If-Range, a 206 may lack fields of the complete response (RFC 9110 §15.3.7).
     if (request.conditions.ifRange !== undefined || !audience.allowsSelf(resolved.site)) return undefined;
     const policy = this.#context.cachePolicyOf(resolved, { ...response, status: 200 }, response.receivedAt);
-    if (whyNotStored(request, policy)) return undefined;
+    if (request.lane === 'personal' || whyNotStored(request, policy)) return undefined;
     const headers = storedFields(response, policy.omit).filter(([field]) => !OF_MESSAGE.test(field));
     const isPersonal = firstOf(headers, 'set-cookie') !== undefined;
     if (isPersonal || !areStorable(headers) || !tagsFit(surrogateKeysOf(headers))) return undefined;

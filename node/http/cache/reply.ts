@@ -48,6 +48,8 @@ export interface BodySource {
   /** Returns what `read` would, if that is one place in a file, and needs no waiting. See `Blobs.extent`. */
   extent?(start?: number, end?: number): Extent | undefined;
   read(start?: number, end?: number): AsyncIterable<Piece>;
+  /** Like `read`, but throws `STALLED` in place of a long wait. Set if another client's request brings the body. */
+  follow?: ((start: number, end: number) => AsyncIterable<Piece>) | undefined;
   /** Returns the trailers. Call it after reading the complete body. */
   trailers?(): Fields;
 }

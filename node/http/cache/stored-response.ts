@@ -16,6 +16,7 @@ import {
 } from '../../../protocol/sites/effective-rules.ts';
 import { isSigned } from '../../../protocol/sites/key.ts';
 import { actsInOwnName } from '../../../protocol/sites/origins.ts';
+import type { Silence } from '../messages/silence.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { bornAtOf, type CachePolicy, cachePolicyOf, type PolicySettings } from '../semantics/cache-policy.ts';
 import { isCompressible } from '../semantics/codings.ts';
@@ -116,6 +117,8 @@ export class StoredResponse {
   readonly followsSidecar: boolean;
   /** Time of the last use on this PoP; 0 before the first. */
   usedAt = 0;
+  /** `members` while all its hits may have come from signed-in users; see `EdgeRequest.mayBeMember`. */
+  readers: 'members' | 'guests' | undefined;
   /** Time until which uses do not schedule a refresh. */
   watchedUntil = 0;
   /** Time until which the headers of further clients are not counted. */
@@ -263,6 +266,8 @@ export const ageOf = ({ bornAt }: Aged, now: number): number =>
 export interface Fetched {
   readonly ticket: FetchTicket;
   readonly response: OriginResponse;
+  /** Set if the body is cut from a longer response, and so may wait for the parts before it. */
+  readonly silence?: Silence;
   /** Set if the response has come through a parent. */
   readonly parent?: Omit<FromParent, 'response'> | undefined;
   /** Demand ms. */

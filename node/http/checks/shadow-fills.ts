@@ -5,8 +5,8 @@ import type { FetchTicket } from '../../../protocol/core/replica.ts';
 import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { ABANDONED } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { type UpstreamRequest, withoutCookies, withoutUnkeyed } from '../fills/fill.ts';
-import { clientRequest, detached } from '../fills/requests.ts';
+import type { PersonalRequest } from '../fills/fill.ts';
+import { clientRequest, detached, withoutCookies, withoutUnkeyed } from '../fills/requests.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { whyNotStored } from '../semantics/cache-policy.ts';
 import { endToEnd } from '../semantics/fields.ts';
@@ -105,7 +105,7 @@ export class ShadowFills {
   async #fillShared(
     shadowed: Shadowed,
     received: ReceivedResponse,
-    shared: UpstreamRequest,
+    shared: PersonalRequest,
   ): Promise<boolean> {
     const { request } = shadowed;
     const fetched = await this.#fetch(shadowed, shared);
@@ -134,7 +134,7 @@ export class ShadowFills {
     return isStored;
   }
 
-  async #fetch(shadowed: Shadowed, shared: UpstreamRequest): Promise<Evaluated | undefined> {
+  async #fetch(shadowed: Shadowed, shared: PersonalRequest): Promise<Evaluated | undefined> {
     if (this.#active.size >= ACTIVE_MAX || !this.#requests.take(this.#context.deps.clock.monotonic()))
       return void count(shadowed, { skipped: 1 });
     const ticket = this.#shadows.ticket(shadowed.resolved);
@@ -152,7 +152,7 @@ export class ShadowFills {
     return response && this.evaluate(shadowed, response, ticket);
   }
 
-  async #store(shadowed: Shadowed, { lines }: UpstreamRequest, response: Evaluated): Promise<void> {
+  async #store(shadowed: Shadowed, { lines }: PersonalRequest, response: Evaluated): Promise<void> {
     noteFetched(shadowed, true);
     if (!this.#fills.take(this.#context.deps.clock.monotonic())) return count(shadowed, { skipped: 1 });
     await this.#shadows.store(lines, traitsOfRequest(shadowed.request, response.policy.names), response);
@@ -164,7 +164,7 @@ function noteFetched({ records, resolved }: Shadowed, isAnswered: boolean): void
 }
 
 /** Returns a request without the cookies and unknown headers that select no variant of a response. */
-function sharedForm(own: UpstreamRequest, { headers, policy }: Evaluated): UpstreamRequest {
+function sharedForm(own: PersonalRequest, { headers, policy }: Evaluated): PersonalRequest {
   const { stripCookies } = own.resolved.effectiveRules.settings;
   return withoutCookies(withoutUnkeyed(own, headers), stripCookies ? [] : policy.names);
 }
@@ -173,7 +173,7 @@ function sharedForm(own: UpstreamRequest, { headers, policy }: Evaluated): Upstr
 function answers(
   { request, resolved, live }: Shadowed,
   received: ReceivedResponse,
-  shared: UpstreamRequest,
+  shared: PersonalRequest,
 ): boolean {
   const { stored } = received.source;
   if (live.resolved.key !== resolved.key) return false;

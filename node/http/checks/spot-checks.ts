@@ -18,7 +18,7 @@ import type { EdgeRequest, Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { bodyInMemory, type Reply } from '../cache/reply.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
-import type { UpstreamRequest } from '../fills/fill.ts';
+import type { SharedRequest } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
 import { repeatedRequest, unchangedRequest } from '../fills/requests.ts';
@@ -70,9 +70,9 @@ interface Check {
   readonly traits: readonly string[];
   readonly removed: readonly string[];
   /** Repeats the request of the fill. Absent if only a client can select the variant. */
-  readonly refill: UpstreamRequest | undefined;
+  readonly refill: SharedRequest | undefined;
   /** The same, with the address and the other headers of the client, so that only its traits are missing. */
-  readonly control: UpstreamRequest | undefined;
+  readonly control: SharedRequest | undefined;
   readonly schedule: Schedule;
   readonly record: RuleRecord;
 }
@@ -188,7 +188,7 @@ export class SpotChecks implements Chooser {
     };
   }
 
-  #fromClient(refill: UpstreamRequest, admitted: Admitted, stored: StoredResponse): UpstreamRequest {
+  #fromClient(refill: SharedRequest, admitted: Admitted, stored: StoredResponse): SharedRequest {
     const own = refill.headers.filter(([name]) => name !== ADDRESS_FIELD && name !== 'referer');
     const left = [
       ...own.map(([name]) => name),
@@ -299,7 +299,7 @@ export class SpotChecks implements Chooser {
   }
 
   /** Fetches a response again, without conditions: its validator may have missed the change. */
-  async #replace({ replica }: StoredResponse, outgoing: UpstreamRequest): Promise<void> {
+  async #replace({ replica }: StoredResponse, outgoing: SharedRequest): Promise<void> {
     const { index } = this.#context.deps;
     this.#schedules.get(replica.site)?.spend();
     const next = await this.#fills.complete(fillFor('renewal', outgoing, { staleIfError: true }));

@@ -31,14 +31,10 @@ export function headOf(
 ): string[] {
   const { status, body, source, age, personal = [] } = reply;
   const isOwn = source.kind === 'none' || source.error !== undefined;
-  // A header such as `Cache-Control: max-age` must not make an error of this PoP last.
-  const changes = source.error || !resolved ? undefined : changesFor(reply, resolved, request, names.pop);
+  const ruled = resolved ?? request?.resolved;
+  const changes = ruled && changesFor(reply, ruled, request, names.pop);
   const isChanged = (name: string) => changes !== undefined && Object.hasOwn(changes, name);
-  const fields = withCors(
-    changes ? withChanges(reply.fields, changes) : reply.fields,
-    resolved ?? request?.resolved,
-    request,
-  );
+  const fields = withCors(changes ? withChanges(reply.fields, changes) : reply.fields, ruled, request);
   const head: string[] = [];
   let via = '';
   let cacheStatus = '';

@@ -6,6 +6,10 @@ import type { Reply } from '../cache/reply.ts';
 import type { Source } from '../cache/source.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 
+/** Headers that would make an error of this PoP last in a cache, or unreadable. */
+const NOT_FOR_ERRORS =
+  /(?:cache|surrogate|edge)-control$|^(?:(?:x-accel-)?expires|pragma|etag|last-modified|content-(?:type|encoding|disposition))$/;
+
 /** Returns the word that nginx has for a source. A response from a peer has not cost the origin anything. */
 function cacheWordOf({ kind, why }: Source): string | undefined {
   if (kind === 'none') return undefined;
@@ -38,7 +42,11 @@ export function changesFor(
   request: EdgeRequest | undefined,
   pop: string,
 ): Settings['responseHeaders'] {
-  const responseHeaders = responseHeadersFor(reply, effectiveRules);
+  const all = responseHeadersFor(reply, effectiveRules);
+  const responseHeaders =
+    all && reply.source.error
+      ? Object.fromEntries(Object.entries(all).filter(([name]) => !NOT_FOR_ERRORS.test(name)))
+      : all;
   return (
     responseHeaders &&
     withVariables(responseHeaders, 'responseHeaders', (name) => {

@@ -7,12 +7,11 @@ import { statedDigest, verdictOn } from '../../../protocol/replication/provenanc
 import type { EdgeContext } from '../cache/context.ts';
 import { type Fetched, storedFields } from '../cache/stored-response.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
-import { isWithheld, whyNotStored } from '../semantics/cache-policy.ts';
 import { clientHeadersOf } from '../semantics/client-headers.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { FACTS, variantFor } from '../semantics/variants.ts';
-import { type Fill, type FillOutcome, type FillRequest, notesFor, type UpstreamRequest } from './fill.ts';
+import { type Fill, type FillOutcome, type FillRequest, notesFor, type SharedRequest } from './fill.ts';
 import { fillFor, isOwnRequest } from './fill-request.ts';
 import { backgroundRequest, detached, fieldsSelecting } from './requests.ts';
 
@@ -82,14 +81,12 @@ export class Auditor {
     head: () => Promise<Fetched>,
   ): Promise<Replica | undefined> {
     if (!this.#selects(request, suspect)) return undefined;
-    // The response to a request with credentials may be different for good reasons.
-    if (request.hasAuthorization || request.directives.has('no-store')) return undefined;
     void this.#conclude(fill, request, suspect);
     if (!statedDigest(suspect) || this.#context.stored(suspect).file) return undefined;
     const { ticket, response, requestedAt, receivedAt } = await head();
     response.body.resume();
     const policy = this.#context.cachePolicyOf(request.resolved, response, response.receivedAt);
-    if (whyNotStored(request, policy) || response.status !== suspect.status) return undefined;
+    if (policy.refusal || response.status !== suspect.status) return undefined;
     const headers = [...storedFields(response, policy.omit), ...notesFor(request, response.headers)];
     if (!areStorable(headers) || variantFor(request.lines, response) !== suspect.variant) return undefined;
     if (!(await this.#hasDigest(suspect, statedDigest(response))) || fill.invalidated) return undefined;
@@ -111,7 +108,7 @@ export class Auditor {
    * Returns a request for the variant of a replica. A client's request is used only if nothing else
    * can select the variant.
    */
-  #requestFor(request: UpstreamRequest, replica: Replica): UpstreamRequest | undefined {
+  #requestFor(request: SharedRequest, replica: Replica): SharedRequest | undefined {
     const isSelected = this.#selects(request, replica);
     // Only the request for a slice has the range and the variant of its file.
     if (isSelected && sliceOf(replica.key)) return request;
@@ -129,7 +126,7 @@ export class Auditor {
     return isSelected ? request : undefined;
   }
 
-  #selects({ lines }: UpstreamRequest, replica: Replica): boolean {
+  #selects({ lines }: SharedRequest, replica: Replica): boolean {
     return variantFor(lines, this.#context.stored(replica)) === replica.variant;
   }
 
@@ -167,6 +164,6 @@ export class Auditor {
 }
 
 function provesUncacheable(outcome: FillOutcome): boolean {
-  if (outcome.kind !== 'uncacheable' || outcome.why === 'overload' || isWithheld(outcome.why)) return false;
+  if (outcome.kind !== 'uncacheable' || outcome.why === 'overload') return false;
   return outcome.response.status < 500 && !INCONCLUSIVE.has(outcome.response.status);
 }

@@ -2,48 +2,40 @@ import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
 import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
 import { memoized } from '../../../protocol/core/memoized.ts';
+import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import { unknownPartOf } from '../semantics/variants.ts';
+import { sliceOf } from '../../../protocol/core/slices.ts';
+import { deciderOf } from '../../../protocol/sites/effective-rules.ts';
+import type { Resolved } from '../admission/request.ts';
+import { namedHashOf } from '../semantics/named-content.ts';
 import type { FillRequest, Uncacheable } from './fill.ts';
-import { isHitForMiss, PASS_MS, type UrlRecords, VARIANTS_MAX } from './url-records.ts';
+import { isUnlocked, PASS_MS, type UrlRecords, VARIANTS_MAX } from './url-records.ts';
 
-// Hit-for-miss, and its extension to similar URLs. Collapsing only delays requests whose responses cannot be reused,
-// because they cannot be stored or have no lifetime. Prefetching them only loads the origin.
+// What a URL's responses have shown. The lock only delays requests whose responses cannot be reused, because they cannot
+// be stored or have no lifetime. Prefetching them only loads the origin.
 //
-// /api/cart answers 200 with `private`. For the next hour, its requests do not wait for each other. An error has that
-// effect for a minute. URLs such as /orders/17 and /orders/18 seldom repeat, so they also count toward a pattern
-// (`patternOf`). Two such responses in a row stop prefetches for the pattern, and eight stop collapsing.
+// /api/cart answers 200 with `private`. Until it has a reusable response, its requests do not wait for each other
+// (hit-for-miss), and for an hour it is not prefetched. URLs such as /orders/17 and /orders/18 seldom repeat, so they also
+// count toward a pattern (`patternOf`). Two such responses in a row stop prefetches for the pattern.
 //
-// - These records are predictions. They never make a response storable, and a reusable response ends hit-for-miss.
+// - These records never make a response storable, and similar URLs have no effect on the lock.
+// - A response turns off only the lock of its own *queue*. That of anonymous requests has the empty name.
+// - A 404 or a failure of the origin leaves the lock on, because the file may appear at any moment, with a crowd waiting.
 // - The errors that clients get do not count against a pattern, because any client can request URLs that do not exist.
-// - The response to a request with unknown headers stops collapsing only for requests with the same ones.
-// - Reusable responses are recorded too. They lengthen the lock timeout (`lock-timeout.ts`).
 
 const PATTERNS_MAX = 16_384;
 /** How long a success that could not be reused is remembered, real ms. Unlike an error, it seldom ends soon. */
 const REMEMBER_MS = 3_600_000;
-/** Responses in a row that cannot be reused, after which URLs of their pattern are not prefetched, and not collapsed. */
-const STREAK = { noPrefetch: 2, noCollapsing: 8 };
-/** Value of the streak after a reusable response, so that a pattern with both kinds of responses stays collapsed. */
+/** Responses in a row that cannot be reused, after which URLs of their pattern are not prefetched. */
+const STREAK_MAX = 2;
+/** Value of the streak after a reusable response, so that a pattern with both kinds of responses stays prefetched. */
 const CREDIT = -64;
-/** Number of similar URLs in a row whose responses show how long a further one takes. */
-const SIMILAR_MIN = 3;
-/** The origin holds such a request until a playlist has the named part, so that caches can collapse it (Low-Latency HLS). */
-const BLOCKING_RELOAD = /[?&]_HLS_msn=/;
 
-/**
- * Stands for all unknown headers. Responses to them stop prefetches and replication, but not the collapsing of others.
- */
-const ANY_HEADERS = '*';
-
-type KeyedRequest = Pick<FillRequest, 'resolved' | 'lines'>;
-type Resource = Pick<KeyedRequest['resolved'], 'key' | 'key16'>;
+type Resource = Pick<Resolved, 'key' | 'key16'>;
 
 interface Streak {
   readonly site: SiteId;
   readonly length: number;
-  /** Times that the origin took for the last URLs, if their responses could all be reused, real ms. */
-  readonly times: readonly number[];
 }
 
 /** Remembers which resources and URL patterns had reusable responses, and which did not. */
@@ -73,97 +65,72 @@ export class Cacheability {
       [record.notReusable, record.wasReusable] = [undefined, false];
   }
 
-  /** Records a response that others may reuse. `ms` is the time that the origin took to show that. */
-  reusable(request: KeyedRequest, status: number, ms: number): void {
-    const { resolved } = request;
-    const before = this.#timesOf(resolved);
-    const { wasReusable, notReusable } = this.#records.get(resolved.key16);
-    const isSample = status < 400 && !wasReusable;
-    notReusable?.delete(unknownPartOf(request.lines));
-    notReusable?.delete(ANY_HEADERS);
-    this.#setStreak(resolved, CREDIT, isSample ? [...before.slice(1 - SIMILAR_MIN), ms] : before);
+  /** Records a response that may be reused, which turns the lock of its queue on. */
+  reusable(resolved: Resolved, queue: string): void {
+    this.#records.get(resolved.key16).notReusable?.delete(queue);
+    if (queue !== '') return;
+    this.#setStreak(resolved, CREDIT);
     this.wasReusable(resolved);
   }
 
   /** Records that a resource has had a response that others could reuse, which need not be its last one. */
-  wasReusable({ key16, site }: KeyedRequest['resolved']): void {
+  wasReusable({ key16, site }: Resolved): void {
     const record = this.#records.edit(key16);
     record.site = site.id;
     record.wasReusable = true;
   }
 
-  /**
-   * Returns the time that a reusable response probably takes, real ms. It is infinite if the resource has had one. A long
-   * poll may resemble such resources, so they justify no more than the time that the fastest of them took.
-   */
-  expectedMs(resource: Resource): number {
-    const isShareable =
-      this.#records.get(resource.key16).wasReusable ||
-      (BLOCKING_RELOAD.test(resource.key) && this.#streakOf(resource) <= 0);
-    if (isShareable) return Number.POSITIVE_INFINITY;
-    const times = this.#timesOf(resource);
-    return times.length < SIMILAR_MIN ? 0 : Math.min(...times);
+  /** Whether a stored response, or a rule for its path, says that a request will get a reusable response. */
+  isCacheable({ resolved, stored, stripped }: FillRequest): boolean {
+    const { key, key16, effectiveRules } = resolved;
+    if (stored?.lifetimeMs || stripped?.expected || this.#records.get(key16).wasReusable) return true;
+    if (sliceOf(key) || namedHashOf(key)) return true;
+    const paths = effectiveRules.settings.lifetime?.[200]
+      ? deciderOf(effectiveRules, 'lifetime', '200')?.written.path
+      : [];
+    // Exceptions alone, or a star alone, stand for all paths, and so for long polls too.
+    return paths?.some((path) => !/^!|^[/*]*\*$/.test(path)) === true;
   }
 
-  /** Records a response that the origin does not let others reuse. Its effect is limited to requests like `request`. */
-  notReusable(request: KeyedRequest, status: number): void {
+  /** Records a response that the origin does not let others reuse. */
+  notReusable(resolved: Resolved, queue: string, status: number): void {
+    if (isDistress(status)) return;
     const at = this.#clock.monotonic();
-    const unknownPart = unknownPartOf(request.lines);
-    const record = this.#records.edit(request.resolved.key16);
-    record.site = request.resolved.site.id;
+    const record = this.#records.edit(resolved.key16);
+    record.site = resolved.site.id;
     record.notReusable ??= new BoundedMap(VARIANTS_MAX);
-    // Any client can provoke errors, with URLs that do not exist.
-    const isSuccess = status < 400;
-    record.notReusable.set(unknownPart, { at, until: at + (isSuccess ? REMEMBER_MS : PASS_MS) });
-    if (!isSuccess) return;
-    if (unknownPart === '') this.refused(request.resolved);
-    else record.notReusable.set(ANY_HEADERS, { at, until: at + REMEMBER_MS });
+    const unlocks = status !== 404 || isUnlocked(record, queue);
+    record.notReusable.set(queue, { at, until: at + (status < 400 ? REMEMBER_MS : PASS_MS), unlocks });
+    if (status < 400 && queue === '') this.refused(resolved);
   }
 
   /** Counts a response against the pattern of its URL. */
-  refused(resolved: KeyedRequest['resolved']): void {
+  refused(resolved: Resolved): void {
     this.#records.edit(resolved.key16).wasReusable = false;
-    this.#setStreak(resolved, Math.min(STREAK.noCollapsing, this.#streakOf(resolved) + 1), []);
+    this.#setStreak(resolved, Math.min(STREAK_MAX, this.#streakOf(resolved) + 1));
   }
 
-  /** Whether so many similar URLs had no reusable response that this one is not collapsed. */
-  resemblesPersonal(resource: Resource): boolean {
-    return this.#streakOf(resource) >= STREAK.noCollapsing;
+  /** Whether the path of a URL has had successes with other queries, and none of them could be reused. */
+  isUnstorablePath(resolved: Resolved): boolean {
+    return resolved.hasQuery && this.#streakOf(resolved) > 0;
   }
 
-  /** Whether a request probably could not use the response to another one. */
-  skipsCollapsing(request: KeyedRequest): boolean {
-    return (
-      this.#isRemembered(request.resolved.key16, unknownPartOf(request.lines)) ||
-      this.resemblesPersonal(request.resolved)
-    );
-  }
-
-  /** Whether the last response for a resource could not be reused. */
+  /** Whether the last response to an anonymous request could not be reused. */
   wasNotReusable(key16: Key16): boolean {
-    return this.#isRemembered(key16, '');
+    return this.#clock.monotonic() < (this.#records.get(key16).notReusable?.get('')?.until ?? 0);
   }
 
-  /** Whether the response to a background request would probably not be reusable. */
+  /** Whether the response to a background request would probably not be reusable, or not be what clients get. */
   isFutile(resource: Resource): boolean {
-    const { key16 } = resource;
-    return (
-      this.wasNotReusable(key16) ||
-      this.#isRemembered(key16, ANY_HEADERS) ||
-      this.#streakOf(resource) >= STREAK.noPrefetch
-    );
+    const { notReusable, wasReusable } = this.#records.get(resource.key16);
+    const now = this.#clock.monotonic();
+    for (const [queue, { until }] of notReusable ?? [])
+      if (now < until && (queue === '' || !wasReusable)) return true;
+    return this.#streakOf(resource) >= STREAK_MAX;
   }
 
-  #isRemembered(key16: Key16, unknownPart: string): boolean {
-    return isHitForMiss(this.#records.get(key16), unknownPart, this.#clock.monotonic());
-  }
-
-  #setStreak({ key, site }: KeyedRequest['resolved'], length: number, times: Streak['times']): void {
-    this.#streaks.set(patternOf(key), { site: site.id, length, times });
-  }
-
-  #timesOf({ key }: Resource): Streak['times'] {
-    return this.#streaks.get(patternOf(key))?.times ?? [];
+  #setStreak({ key, site }: Resolved, length: number): void {
+    this.#streaks.set(patternOf(key), { site: site.id, length });
   }
 
   #streakOf({ key }: Resource): number {

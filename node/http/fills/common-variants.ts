@@ -7,7 +7,7 @@ import { type Fields, withoutFields } from '../semantics/fields.ts';
 import { clearanceOf, unkeyedList } from '../semantics/unkeyed.ts';
 import { nameOf, personalOf, unkeyedPartOf } from '../semantics/variants.ts';
 import { ConstantHeaders } from './constant-headers.ts';
-import type { FillRequest } from './fill.ts';
+import type { FillRequest, UpstreamRequest } from './fill.ts';
 import { fillFor } from './fill-request.ts';
 import { backgroundRequest, detached, fieldsSelecting } from './requests.ts';
 
@@ -48,7 +48,7 @@ export class CommonVariants {
    * Requests the common variant, and keeps it if it has the body of a particular one. After two particular ones with
    * that body, it serves all requests. After one, it is cleared only for the same values. Never rejects.
    */
-  async consider(request: FillRequest, replica: Replica): Promise<void> {
+  async consider(request: UpstreamRequest, replica: Replica): Promise<void> {
     const { resolved, lines } = request;
     const { deps, options } = this.#context;
     if (!options.makesBackgroundRequests) return;
@@ -77,7 +77,7 @@ export class CommonVariants {
       await this.#clear(request, stored, fields);
   }
 
-  async #clear(request: FillRequest, stored: StoredResponse, fields: Fields): Promise<void> {
+  async #clear(request: UpstreamRequest, stored: StoredResponse, fields: Fields): Promise<void> {
     const { resolved, lines } = request;
     const { headers } = stored;
     const names = unkeyedList(lines, headers);
@@ -90,7 +90,7 @@ export class CommonVariants {
 
   /** Returns whether the common variant has the body of `model`, or `undefined` if that was tried before. */
   async #fetch(
-    { resolved, requester }: FillRequest,
+    { resolved, requester }: UpstreamRequest,
     model: StoredResponse,
     fields: Fields,
     clearance: string | undefined,

@@ -13,6 +13,7 @@ import { type StoredResponse, storedFields } from '../cache/stored-response.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { startOf } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
+import { rangeField } from '../origins/ranges.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import { cacheControlOf } from '../semantics/cache-control.ts';
 import { codingOf, type Fields } from '../semantics/fields.ts';
@@ -22,7 +23,6 @@ import { hasValidator } from '../semantics/validators.ts';
 import { variantFor, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
 import type { UpstreamRequest } from './fill.ts';
 import { detached, repeatedRequest } from './requests.ts';
-import { rangeField } from './slices/origin-ranges.ts';
 
 // Releases up to 0.4.0 could store the response to one person, or put a header of that person into a public one. Their
 // records do not show it. So the first use of an old response asks the origin for it again, as an outsider. The request

@@ -1,4 +1,6 @@
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
+import type { Resolved } from '../admission/request.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import type { CachePolicy } from '../semantics/cache-policy.ts';
 import { firstOf } from '../semantics/fields.ts';
@@ -6,6 +8,8 @@ import { hasValidator } from '../semantics/validators.ts';
 
 /** Time for which the origin may delay a body that is not sure to end, real ms. It covers the segments of live video. */
 const ENDLESS_MS = 20_000;
+/** Time for which a further client waits whether a `doubtful` body ends, real ms. It then sends its own request. */
+export const DOUBT_MS = 500;
 const FILE_TYPE =
   /^(?:image\/|font\/|application\/(?:x-)?(?:pdf|wasm|zip|gzip|zstd|xz|bzip2|tar|java-archive)\b)/i;
 const PAGE_TYPE = /^[^;]*(?:html|css|javascript|xml)\s*(?:;|$)/i;
@@ -17,7 +21,11 @@ const PAGE_TYPE = /^[^;]*(?:html|css|javascript|xml)\s*(?:;|$)/i;
 export type End = 'certain' | 'likely' | 'doubtful';
 
 /** A lifetime or a validator from the origin implies a finite body. A lifetime from a rule does not. */
-export function endOf({ headers, length, body }: OriginResponse, { isRuled }: CachePolicy): End {
+export function endOf(
+  resolved: Resolved,
+  { headers, length, body }: OriginResponse,
+  { isRuled }: CachePolicy,
+): End {
   if (length !== undefined || body.whole || !isRuled) return 'certain';
   const type = firstOf(headers, 'content-type') ?? '';
   const isFile =
@@ -25,8 +33,13 @@ export function endOf({ headers, length, body }: OriginResponse, { isRuled }: Ca
     hasValidator(headers) ||
     /^attachment\b/i.test(firstOf(headers, 'content-disposition') ?? '');
   if (isFile) return 'certain';
-  return PAGE_TYPE.test(type) ? 'likely' : 'doubtful';
+  return PAGE_TYPE.test(type) || isSegment(resolved) ? 'likely' : 'doubtful';
 }
+
+/** An encoder for low latency sends a segment while it writes it. Under the preset `hls`, a number tells a `.ts` from a channel. */
+const isSegment = ({ path, site }: Resolved): boolean =>
+  /\.(?:m4s|m4f|fmp4|cmf[vat])$/.test(withoutQuery(path)) ||
+  (site.preset?.name === 'hls' && /\d/.test(withoutQuery(path).replace(/\.\w+$/, '')));
 
 /** Yields a body, and calls `found` once if it is a stream. The time that its reader takes does not count. */
 export async function* detectingEndless(

@@ -4,14 +4,13 @@ import { needsClient } from '../../../protocol/sites/origins.ts';
 import type { PeerUse } from '../cache/cluster.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
-import { FACTS } from '../semantics/variants.ts';
-import type { FillDetails, FillRequest, UpstreamRequest } from './fill.ts';
+import type { AnonymousRequest, FillDetails, FillRequest, SharedRequest } from './fill.ts';
 import { PURPOSES, type Purpose, type PurposeTraits } from './purposes.ts';
 
 /** Returns the parameters of a fill. `details` overrides the defaults. */
 export function fillFor(
   purpose: Purpose,
-  request: UpstreamRequest,
+  request: SharedRequest,
   details?: Partial<FillDetails>,
 ): FillRequest {
   // All properties are named, because adding one to a copy is many times slower than replacing one.
@@ -22,36 +21,20 @@ export function fillFor(
     requester: request.requester,
     lines: request.lines,
     headers: request.headers,
-    hasAuthorization: request.hasAuthorization,
-    needsForwardAuth: request.needsForwardAuth,
-    directives: request.directives,
+    lane: request.lane,
+    credentials: request.credentials,
     isBackground: request.isBackground,
     isForChild: request.isForChild,
-    isRestored: request.isRestored,
     uncollapsed: request.uncollapsed || PURPOSES[purpose].collapsing === 'off',
     stored: undefined,
     staleIfError: false,
     source: request.isForChild && request.isBackground && purpose !== 'renewal' ? 'plan' : 'client',
     skipsPeers: false,
     interim: undefined,
-    stripped: undefined,
-    isAfterRefusal: false,
+    stripped: request.stripped,
+    isDirect: false,
     ...details,
   };
-}
-
-/** Whether a client's request concerns neither other clients, nor other PoPs, nor a stored response. */
-export function isSolitary(request: FillRequest): boolean {
-  const { purpose, uncollapsed, skipsPeers, stored, staleIfError, needsForwardAuth, stripped } = request;
-  return (
-    purpose === 'client' &&
-    uncollapsed &&
-    skipsPeers &&
-    !stored &&
-    !staleIfError &&
-    !needsForwardAuth &&
-    !stripped
-  );
 }
 
 /** Returns how a fill uses other PoPs, or `undefined` if it does not. */
@@ -74,15 +57,15 @@ export function lacksCredentials({ purpose, resolved, isBackground, isForChild }
 }
 
 /** Whether the requests of other PoPs could share the response to a fill. A preload has chosen who fetches it. */
-export function mayUseParent(request: FillRequest): boolean {
-  const { purpose, resolved, lines, uncollapsed, isRestored, replication } = request;
-  if (request.needsForwardAuth || lacksCredentials(request)) return false;
-  if (uncollapsed || isRestored || replication?.isLocal || replication?.isPeersOnly) return false;
+export function mayUseParent(request: FillRequest): request is FillRequest & AnonymousRequest {
+  const { purpose, resolved, replication } = request;
+  if (request.lane !== 'anonymous' || lacksCredentials(request)) return false;
+  if (purpose === 'holders' || replication?.isLocal || replication?.isPeersOnly) return false;
   // A query in a feed may identify its subscriber.
   if (purpose === 'published' && resolved.hasQuery) return false;
   // A tag is resolved with HEAD, and its manifest then requested by its hash.
   if (purpose !== 'refresh' && isRegistryManifest(resolved) && !namedHashOf(resolved.key)) return false;
-  return purpose !== 'release' && purpose !== 'resolution' && lines(FACTS.unknown).length === 0;
+  return purpose !== 'release' && purpose !== 'resolution';
 }
 
 /** Whether a parent stores the response first. PoPs that pull the same slices relay them, which spares its uplink. */
@@ -96,7 +79,7 @@ export const isOwnRequest = ({ isBackground, purpose }: FillRequest): boolean =>
 /** Returns the only status that a fill may store, if there is one. */
 export function requiredStatusOf({
   purpose,
-  needsForwardAuth,
+  lane,
   isBackground,
   stored,
   model = stored,
@@ -105,7 +88,7 @@ export function requiredStatusOf({
   // These are background requests. The origin may refuse them and still serve clients.
   if (status === 'same') return model && !isRefusal(model.status) ? model.status : 200;
   // Any other status may be due to the credentials of this client, or to the lack of a client.
-  return status === 200 || isBackground || needsForwardAuth ? 200 : undefined;
+  return status === 200 || isBackground || lane === 'authorized' ? 200 : undefined;
 }
 
 export function extentOf(request: FillRequest): Exclude<PurposeTraits['extent'], 'same'> {

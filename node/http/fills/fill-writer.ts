@@ -9,6 +9,7 @@ import type { EdgeContext } from '../cache/context.ts';
 import { bodyIdOf, type Fetched } from '../cache/stored-response.ts';
 import { clientHeadersOf } from '../semantics/client-headers.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
+import { unknownPartOf } from '../semantics/variants.ts';
 import { Backlog } from './backlog.ts';
 import type { Cacheability } from './cacheability.ts';
 import { ContentWriter } from './content-writer.ts';
@@ -66,7 +67,9 @@ export class FillWriter {
     const metadata =
       notes.length > 0 ? { ...described, headers: [...described.headers, ...notes] } : described;
     const body = new StreamingBody(this.#context.deps);
-    fill.headReceived = true;
+    // A pause in a live stream is no stall.
+    if (described.end !== 'doubtful') body.stallMs = this.#context.options.collapseTimeoutMs;
+    if (fetched.silence) body.silence = fetched.silence;
     this.#backlog.reserve(length, fill.done);
     fill.waiters.streaming(body, length);
     return {
@@ -87,8 +90,8 @@ export class FillWriter {
   /** Streams the body from the origin to both the clients and the store. */
   async #pump(
     fill: Fill,
-    { resolved, lines, source, beforeStore, model }: FillRequest,
-    { response, ticket, parent, requestedAt, receivedAt }: Fetched,
+    { resolved, lines, source, beforeStore, model, stored: former }: FillRequest,
+    { response, ticket, parent, requestedAt, receivedAt, silence: ofDownload }: Fetched,
     { headers, variant, file, end }: Pick<Streaming, 'headers' | 'variant' | 'file' | 'end'>,
     body: StreamingBody,
   ): Promise<Replica | undefined> {
@@ -122,14 +125,17 @@ export class FillWriter {
       });
     const passOn = async (): Promise<void> => {
       this.#cacheability.explain(resolved.key16, 'event-stream');
-      this.#cacheability.notReusable({ resolved, lines }, response.status);
+      this.#cacheability.notReusable(resolved, unknownPartOf(lines), response.status);
       fill.invalidated = true;
       this.#withdraw(fill);
       if (!body.hasStragglers) stopStoring();
     };
+    const silence = ofDownload ? undefined : body.silence;
     const chunks = end === 'certain' ? response.body : detectingEndless(response.body, clock, passOn);
     try {
+      silence?.begin();
       for await (const chunk of chunks) {
+        silence?.end();
         // A reader that falls behind waits for the end of the body, which may never come.
         const isEager = end !== 'doubtful' && (response.length ?? body.length) <= EAGER_BYTES_MAX;
         const stall = isEager ? undefined : body.stalled();
@@ -146,6 +152,7 @@ export class FillWriter {
         if (disk) await waitFor(disk).catch(stopStoring);
         if (!writer && !(await body.room()))
           throw new PresageError('CANCELLED', 'no client is reading the body');
+        silence?.begin();
       }
       const hasHash = !check || check.end();
       if (hasHash === false) this.#distrust(fill, resolved, body);
@@ -176,6 +183,8 @@ export class FillWriter {
       body.stored(content.content);
       const { status } = response;
       fill.invalidated ||= model !== undefined && model.bodyId !== bodyIdOf(file, content.content);
+      // The store tests the tags of the new response, but a purge may name those of the one that it replaces.
+      fill.invalidated ||= former !== undefined && index.purgedSince(ticket, former.replica.tags);
       if (fill.invalidated) return content.body ? undefined : void index.release(content.content);
       const stored = await index.store(ticket, {
         ...content,

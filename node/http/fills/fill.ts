@@ -11,20 +11,19 @@ import {
 } from '../../../protocol/core/replica.ts';
 import type { SlicedFile } from '../../../protocol/core/slices.ts';
 import type { Discarded, Stripped } from '../../../protocol/replication/parent-messages.ts';
+import type { Lane } from '../admission/lane.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
-import type { ParentRoute, Younger } from '../cache/cluster.ts';
+import type { HedgedPull, ParentRoute, Younger } from '../cache/cluster.ts';
 import type { Content } from '../cache/reply.ts';
 import type { Aged, Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { OriginRequest } from '../origins/origin.ts';
-import { hasUnkeyedCookies, type NotStored } from '../semantics/cache-policy.ts';
-import type { Directives } from '../semantics/directives.ts';
+import type { NotStored, StoringRequest } from '../semantics/cache-policy.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { unkeyedList } from '../semantics/unkeyed.ts';
-import { FACTS, nameOf, unkeyedNames } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { End } from './endless.ts';
-import type { LockTimeout } from './lock-timeout.ts';
+import type { Lock } from './lock.ts';
 import type { Purpose } from './purposes.ts';
 import type { StreamingBody } from './streaming-body.ts';
 import type { Waiters } from './waiters.ts';
@@ -35,7 +34,8 @@ export class Fill {
   /** Keys under which other requests can find this fill. */
   names: readonly string[] = [];
   readonly waiters: Waiters;
-  readonly lockTimeout: LockTimeout;
+  /** Released with the first fill that has an outcome. Fills that start after a timeout have the lock of the first. */
+  readonly lock: Lock<Fill>;
   readonly outcome: Promise<FillOutcome>;
   /** The replica, once it is stored. Never rejects. */
   readonly done: Promise<Replica | undefined>;
@@ -47,14 +47,16 @@ export class Fill {
   isScanned = false;
   /** Set if the fill may wait for a parent. */
   route: ParentRoute | undefined;
-  /** Whether the response head has arrived. Requests that join later must check the age of the response. */
-  headReceived = false;
+  /** Set once `outcome` has resolved. Requests that join later must check the age of the response. */
+  result: FillOutcome | undefined;
+  /** Holders that were passed over for a faster way. */
+  reserve: HedgedPull | undefined;
   /** Whether the body is complete and only remains to be stored. */
   ending = false;
   /** Records which purges were applied before the request. */
   ticket: FetchTicket;
-  /** Surrogate keys of the response, once its head has arrived. */
-  tags: readonly string[] | undefined;
+  /** Surrogate keys of the stored response, and of the new one once its head has arrived. */
+  tags: readonly string[] = [];
   /** Throttles a replication to its share of the bandwidth, until a client waits for it. */
   readonly pace: Pace | undefined;
   readonly #awaited = Promise.withResolvers<void>();
@@ -63,19 +65,24 @@ export class Fill {
     key16: Key16,
     ticket: FetchTicket,
     waiters: Waiters,
-    lockTimeout: LockTimeout,
+    lock: Lock<Fill>,
     run: (fill: Fill) => Promise<FillOutcome>,
     pace: Pace | undefined,
   ) {
     this.key16 = key16;
     this.ticket = ticket;
     this.waiters = waiters;
-    this.lockTimeout = lockTimeout;
+    this.lock = lock;
     this.pace = pace && ((bytes) => Promise.race([pace(bytes), this.awaited]));
     this.outcome = Promise.resolve(this)
       .then(run)
       .catch((error) => ({ kind: 'failed', error: coded(error) }));
-    this.done = this.outcome.then((outcome) => ('stored' in outcome ? outcome.stored : undefined));
+    this.done = this.outcome.then((outcome) => {
+      this.result = outcome;
+      // That the clients of one fetch have left says nothing to those that wait for another.
+      if (!waiters.signal.aborted) lock.release(this);
+      return 'stored' in outcome ? outcome.stored : undefined;
+    });
   }
 
   /** Resolves when a client waits for the response. */
@@ -86,38 +93,46 @@ export class Fill {
   hurry(): void {
     this.#awaited.resolve();
   }
-
-  /** Whether a body that may be endless is expected to end, or does so before the lock timeout. */
-  async provesFinite(): Promise<boolean> {
-    if (this.ending || this.lockTimeout.expectsDelay) return true;
-    return (await this.lockTimeout.within(this.done)) !== undefined || this.ending;
-  }
 }
 
 /** Resolves when `bytes` more may be received. */
 export type Pace = (bytes: number) => Promise<void>;
 
-/** A request to the origin: a `clientRequest` or a `backgroundRequest`. */
+/** A request to the origin, in either lane. */
 export interface UpstreamRequest {
   readonly resolved: Resolved;
   /** Path and query for the origin. */
   readonly path: string;
   readonly requester: Requester;
   readonly lines: RequestLines;
-  /** Fields for the origin, without ranges. They have conditions only if the response will hardly be stored. */
+  /** Fields for the origin, without ranges and conditions. */
   readonly headers: Fields;
-  readonly hasAuthorization: boolean;
-  /** See `EdgeRequest.needsForwardAuth`. */
-  readonly needsForwardAuth: boolean;
-  readonly directives: Directives;
+  /** Set if the request has lost cookies, so that its response must be validated (`stripped-responses.ts`). */
+  readonly stripped?: Stripped | undefined;
+}
+
+/** A request whose response other clients may read. Fills take no other; `requests.ts` makes them. */
+export interface SharedRequest extends UpstreamRequest {
+  readonly lane: Exclude<Lane, 'personal'>;
+  /** Cookies and Authorization of an `authorized` request. They are not in `headers`, and go only to the origin. */
+  readonly credentials: Fields;
   /** Whether no client has sent this request. */
   readonly isBackground: boolean;
   /** Whether another PoP has left the request to this one, which then must not wait for any PoP. */
   readonly isForChild?: boolean | undefined;
-  /** True if no other request may share this response, for example because the client sent `Authorization`. */
+  /** Whether it neither waits for another request, nor lets others wait. */
   readonly uncollapsed: boolean;
-  /** See `StoringRequest.isRestored`. */
-  readonly isRestored?: boolean | undefined;
+}
+
+/** A request that another PoP may see. */
+export interface AnonymousRequest extends SharedRequest {
+  readonly lane: 'anonymous';
+  readonly credentials: readonly [];
+}
+
+/** A request that is passed on. Only a crossing lets its response into the store. */
+export interface PersonalRequest extends UpstreamRequest, StoringRequest {
+  readonly lane: 'personal';
 }
 
 /** The circumstances of one fill, which its purpose cannot know. */
@@ -130,9 +145,10 @@ export interface FillDetails {
   /** Whether other PoPs were already asked, or cannot have a matching response. */
   readonly skipsPeers: boolean;
   readonly interim: OriginRequest['interim'];
-  readonly stripped: Stripped | undefined;
-  /** Whether the origin has just refused the same request without its cookies. */
-  readonly isAfterRefusal: boolean;
+  /** Whether a parent is used only if this PoP cannot reach the origin. */
+  readonly isDirect: boolean;
+  /** For the response to a pass: its variant, and the result of `notesOf`. */
+  readonly crossed?: { readonly variant: string; readonly notes: Fields };
   /** The client's own range and conditions, while the response may turn out to be its only one. */
   readonly ownRange?: Fields;
   /** Whether other PoPs have sliced the file. */
@@ -152,7 +168,7 @@ export interface FillDetails {
 }
 
 /** Parameters of a fill. `fillFor` makes them. */
-export interface FillRequest extends UpstreamRequest, FillDetails {
+export interface FillRequest extends SharedRequest, FillDetails {
   readonly purpose: Purpose;
 }
 
@@ -175,9 +191,6 @@ export type FillOutcome =
   /** The leader must repeat its request as it came. */
   | { readonly kind: 'discarded'; readonly why: Discarded }
   | { readonly kind: 'failed'; readonly error: PresageError };
-
-/** A result that leaves nothing to store. */
-export type Unfilled = Extract<FillOutcome, { kind: 'uncacheable' | 'failed' }>;
 
 /** An origin response that is still arriving. Collapsed requests can use it while it is fresh. */
 export interface Streaming extends Aged {
@@ -208,34 +221,16 @@ export interface Streaming extends Aged {
   readonly stored: Promise<Replica | undefined>;
 }
 
-/** Returns a request for a common response: without the unknown headers that its Vary does not name, and canonical. */
-export function withoutUnkeyed(request: UpstreamRequest, response: Fields): UpstreamRequest {
-  const unkeyed = new Set(unkeyedNames(request.lines, { headers: response }));
-  const keyed = request.lines(FACTS.unknown).filter((line) => !unkeyed.has(nameOf(line)));
-  return {
-    ...request,
-    path: unkeyed.has(':path') ? request.resolved.path : request.path,
-    headers: request.headers.filter(([name]) => !unkeyed.has(name)),
-    lines: (name) => (name === FACTS.unknown ? keyed : unkeyed.has(name) ? [] : request.lines(name)),
-  };
-}
-
-/** Returns a request without the cookies that would keep its response from the store, under these names in Vary. */
-export function withoutCookies(request: UpstreamRequest, names: readonly string[] = []): UpstreamRequest {
-  if (request.resolved.effectiveRules.settings.key?.cookies || !hasUnkeyedCookies(request, names))
-    return request;
-  return {
-    ...request,
-    headers: request.headers.filter(([name]) => name !== 'cookie'),
-    lines: (name) => (name === 'cookie' ? [] : request.lines(name)),
-  };
-}
-
 /** Returns the fields that are stored with the response to `request` in addition to its own `headers`. */
 export function notesFor(request: FillRequest, headers: Fields): Fields {
   // Only a client without unknown headers can lift the restriction of a cleared response.
   const clearance = request.clearance ?? (request.isBackground ? request.stored?.clearance : undefined);
   if (clearance) return firstOf(headers, CLEARED_FIELD) === undefined ? [[CLEARED_FIELD, clearance]] : [];
+  return request.crossed?.notes ?? notesOf(request, headers);
+}
+
+/** Returns the field that names the unknown headers of a request, if it has any. */
+export function notesOf(request: UpstreamRequest, headers: Fields): Fields {
   const names = unkeyedList(request.lines, headers);
   return names ? [[UNKEYED_FIELD, names]] : [];
 }

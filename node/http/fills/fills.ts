@@ -2,13 +2,13 @@ import { BriefMap } from '../../../protocol/core/brief-map.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
-import { isDistress, isFailure } from '../../../protocol/core/origin-statuses.ts';
+import { isDistress, isFailure, isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import { exceeds } from '../../../protocol/core/ports/metrics.ts';
 import { type FetchTicket, isParticular, type Replica } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/core/wire/http-metadata.ts';
 import type { Discarded } from '../../../protocol/replication/parent-messages.ts';
-import type { Exchange } from '../admission/exchange.ts';
+import type { Requester } from '../admission/quotas.ts';
 import { ABANDONED } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { heldAfterFailure } from '../cache/lookup.ts';
@@ -19,45 +19,44 @@ import {
   type StoredResponse,
   storedFields,
 } from '../cache/stored-response.ts';
-import { Cancellation } from '../messages/cancellation.ts';
 import { bodiless } from '../messages/messages.ts';
-import { bornAtOf, whyNotStored } from '../semantics/cache-policy.ts';
-import { namedHashOf } from '../semantics/named-content.ts';
+import { bornAtOf } from '../semantics/cache-policy.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
-import { keyedNames, unknownPartOf, variantFor } from '../semantics/variants.ts';
+import { unknownPartOf, variantFor } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
 import { Auditor } from './auditor.ts';
 import { turnOf } from './background-turn.ts';
 import { Cacheability } from './cacheability.ts';
 import { CommonVariants } from './common-variants.ts';
 import { endOf } from './endless.ts';
-import { Fill, type FillOutcome, type FillRequest, type Uncacheable, type Unfilled } from './fill.ts';
-import { fillFor, isOwnRequest, reportResponse, requiredStatusOf } from './fill-request.ts';
+import { Fill, type FillOutcome, type FillRequest, type Uncacheable } from './fill.ts';
+import { isOwnRequest, reportResponse, requiredStatusOf } from './fill-request.ts';
 import { FillWriter } from './fill-writer.ts';
-import { LockTimeout } from './lock-timeout.ts';
+import { Lock } from './lock.ts';
 import { Manifests } from './manifests.ts';
+import { ticketFor } from './origin-fetch.ts';
 import { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
 import { RemovedFiles } from './removed-files.ts';
-import { clientRequest, detached } from './requests.ts';
+import { Revalidations } from './revalidations.ts';
 import { headFields, Slicer } from './slices/slicer.ts';
-import { Stripping } from './stripping.ts';
+import { validated } from './stripped-responses.ts';
 import { type Obtained, Upstream } from './upstream.ts';
 import { UrlRecords } from './url-records.ts';
 import { Waiters } from './waiters.ts';
-import { dropIfWithdrawn } from './withdrawals.ts';
+import { withdrawExpired } from './withdrawals.ts';
 
 // Request collapsing. A fill is one fetch into the cache, from a peer or the origin. Without collapsing, each client
 // that requests a cold URL would cause its own.
 //
 // A hundred clients request /app.js at once. The first starts a fill and is its leader. The others find that fill by
 // its name: the resource, the variant and any unknown headers. If the response may be stored, they all read it while it
-// arrives. Otherwise only the leader gets it, and the others try again (`misses.ts`).
+// arrives. Otherwise only the leader gets it, and the others send their own (`misses/misses.ts`).
 //
 // - Vary is unknown until the first response, so a collapsed request may wait for the wrong variant. `outcomes.ts`
 //   checks the response against each request.
 // - A request that arrives after a purge or a change of rules never shares a response that was requested before it.
-// - A request with Authorization or `no-store` is not collapsed, and cannot turn collapsing off for other clients.
+// - A fill takes no personal request (`admission/lane.ts`), and its clients wait only as long as `lock.ts` allows.
 // - A fill belongs to all that wait for it, and continues if its leader leaves (`waiters.ts`).
 
 /** Number of groups of resources whose last change is remembered. */
@@ -65,16 +64,25 @@ const CHANGE_GROUPS = 4_096;
 /** Fields without which a head cannot name its slices. */
 const VERSION_FIELDS = new Set(['etag', 'last-modified', 'content-encoding', 'vary']);
 
+/** A fill, and the part of one request in it. */
+export interface Joined {
+  readonly fill: Fill;
+  readonly leader: boolean;
+}
+
+/** The members of a request that name its fill. */
+type Named = Pick<FillRequest, 'resolved' | 'lines' | 'stored'>;
+
 /** The fills in progress. Collapses requests for the same resource and variant. */
 export class Fills {
   readonly records = new UrlRecords();
+  readonly revalidations = new Revalidations(this.records);
   readonly slicer: Slicer;
   readonly cacheability: Cacheability;
   readonly manifests: Manifests;
   readonly pauses: Pauses;
-  readonly stripping: Stripping;
   readonly removed: RemovedFiles;
-  readonly #commonVariants: CommonVariants;
+  readonly commonVariants: CommonVariants;
   readonly #context: EdgeContext;
   readonly #upstream: Upstream;
   readonly #writer: FillWriter;
@@ -88,8 +96,7 @@ export class Fills {
     this.#context = context;
     this.slicer = new Slicer(context);
     this.cacheability = new Cacheability(context.deps.clock, this.records);
-    this.stripping = new Stripping(context, this.cacheability, (request) => this.complete(request));
-    this.#commonVariants = new CommonVariants(context, (request) => this.complete(request));
+    this.commonVariants = new CommonVariants(context, (request) => this.complete(request));
     this.removed = new RemovedFiles(context, (request) => this.complete(request));
     const auditor = new Auditor(context, (request) => this.complete(request));
     this.manifests = new Manifests(context, this);
@@ -98,87 +105,103 @@ export class Fills {
     this.#writer = new FillWriter(context, this.cacheability, (fill) => this.withdraw(fill));
   }
 
-  /** Returns the names in Vary of the last storable response for a resource. */
-  varyNamesOf(key16: Key16): readonly string[] {
-    return this.records.get(key16).varyNames ?? [];
-  }
-
-  /** Whether a request would probably join a fill instead of starting one. */
-  isRunning(request: FillRequest): boolean {
-    return !request.uncollapsed && this.#running.get(this.#nameOf(request)) !== undefined;
-  }
-
-  #noteVary(key16: Key16, names: readonly string[]): void {
+  /** Records the names in Vary of a storable response, so that further requests wait only for their own variant. */
+  noteVary(key16: Key16, names: readonly string[]): void {
     if (names.length > 0 || this.records.get(key16).varyNames) this.records.edit(key16).varyNames = names;
   }
 
-  #nameOf({ resolved: { key16 }, lines, stored }: FillRequest): string {
+  nameOf({ resolved: { key16 }, lines, stored }: Named): string {
     const names = this.records.get(key16).varyNames;
     return key16 + variantOf(names ?? stored?.names ?? [], lines) + unknownPartOf(lines);
   }
 
-  /** Joins a matching fill in progress, or starts one. The request that starts a fill is its leader. */
-  join(request: FillRequest): { readonly fill: Fill; readonly leader: boolean } {
-    const name = this.#nameOf(request);
-    const mayJoin = !request.uncollapsed && PURPOSES[request.purpose].collapsing === 'join';
-    const running = mayJoin ? this.#running.get(name) : undefined;
-    if (running) {
-      // A request that arrives after a purge or a change of rules must not share a response that was requested before it.
-      if (
-        !running.waiters.signal.aborted &&
-        !(request.isForChild && running.route) &&
-        running.ticket.configHash === request.resolved.effectiveRules.configHash &&
-        !this.#context.deps.index.purgedSince(running.ticket, running.tags)
-      ) {
-        running.waiters.add(request.requester);
-        if (!request.replication) running.hurry();
-        if (!turnOf(request)) running.waiters.unawaited.abort(ABANDONED);
-        return { fill: running, leader: false };
-      }
-      this.withdraw(running);
-    }
-    const ticket = this.#upstream.ticket(request.resolved);
-    const fill = this.#begin(request, ticket, (begun) => this.#run(begun, request));
-    fill.route = this.#upstream.routeOf(request);
-    if (!request.replication) fill.hurry();
-    if (!request.uncollapsed) this.#publish(fill, name);
-    return { fill, leader: true };
+  /** Returns the fill in progress that a request could share. */
+  find(request: Named): Fill | undefined {
+    const fill = this.#all.get(request.resolved.key16) && this.#running.get(this.nameOf(request));
+    if (!fill) return undefined;
+    const { result, lock, ticket } = fill;
+    const isStuck = result
+      ? result.kind === 'streaming'
+        ? result.body.isStalled
+        : result.kind !== 'stored'
+      : lock.isReleased;
+    const isOutdated =
+      ticket.configHash !== request.resolved.effectiveRules.configHash ||
+      this.#context.deps.index.purgedSince(ticket, fill.tags);
+    return isStuck || isOutdated || fill.waiters.signal.aborted ? undefined : fill;
   }
 
-  /**
-   * Sends a request that `isSolitary`. Its response will hardly be stored, so a fill begins only if the head allows that.
-   * Never rejects.
-   */
-  fetchAlone(request: FillRequest): Promise<Fill | Unfilled> {
-    const { resolved, requester } = request;
+  /** Joins a matching fill in progress, or starts one. The request that starts a fill is its leader. */
+  join(request: FillRequest): Joined {
+    const mayJoin = !request.uncollapsed && PURPOSES[request.purpose].collapsing === 'join';
+    const fill = mayJoin ? this.find(request) : undefined;
+    if (!fill || (request.isForChild && fill.route)) return { fill: this.#start(request), leader: true };
+    fill.waiters.add(request.requester);
+    if (!request.replication) fill.hurry();
+    if (!turnOf(request)) fill.waiters.unawaited.abort(ABANDONED);
+    return { fill, leader: false };
+  }
+
+  /** Waits for a fill that a client has joined, as the lock allows. Returns the fill whose outcome the client takes. */
+  async share(request: FillRequest, { fill, leader }: Joined): Promise<Joined> {
+    const { requester } = request;
+    const { lock } = fill;
+    if (fill.result || request.uncollapsed) return { fill, leader };
+    let own = fill;
+    if (!leader) {
+      const first = await lock.join({
+        isCacheable: this.cacheability.isCacheable(request),
+        signal: requester.signal,
+      });
+      requester.signal?.throwIfAborted();
+      if (first) return this.move(requester, fill, first);
+      fill.waiters.remove(requester);
+      own = this.#start({ ...request, skipsPeers: true, isDirect: true }, lock);
+    }
+    const first = await Promise.race([lock.take(), own.outcome.then(() => own)]);
+    const isUsable =
+      first.result?.kind === 'streaming' ? first.result.isReusable : first.result?.kind === 'stored';
+    if (first === own || !isUsable) return { fill: own, leader: true };
+    void own.outcome.then((outcome) => outcome.kind === 'uncacheable' && outcome.response.body.destroy());
+    return this.move(requester, own, first);
+  }
+
+  /** Lets a client wait for another fill than before. */
+  move(requester: Requester, from: Fill, to: Fill): Joined {
+    to.waiters.add(requester);
+    if (from !== to) from.waiters.remove(requester);
+    return { fill: to, leader: false };
+  }
+
+  /** With the `lock` of an earlier fill, further requests find the new one only once its head has arrived. */
+  #start(request: FillRequest, lock?: Lock<Fill>): Fill {
+    const fill = this.#begin(
+      request,
+      ticketFor(this.#context, request.resolved),
+      (begun) => this.#run(begun, request),
+      lock,
+    );
+    fill.route = this.#upstream.routeOf(request);
+    if (!request.replication) fill.hurry();
+    if (!request.uncollapsed && !lock) this.#publish(fill, this.nameOf(request));
+    return fill;
+  }
+
+  /** Returns a test whether an unsafe request has changed a resource since this call. */
+  watchChanges(key16: Key16): () => boolean {
     const changes = this.#changes;
-    const startedAt = this.#context.deps.clock.monotonic();
-    const cancellation = new Cancellation();
-    const cancel = () => cancellation.abort(ABANDONED);
-    requester.signal?.addEventListener('abort', cancel);
-    const received = (fetched: Fetched): Fill | Unfilled => {
-      const { ticket, response, requestedAt, receivedAt } = fetched;
-      requester.signal?.removeEventListener('abort', cancel);
-      const why = whyNotStored(request, this.#context.cachePolicyOf(resolved, response, response.receivedAt));
-      if (why) {
-        const withheld = this.stripping.observe(request, response);
-        if (withheld) this.cacheability.explain(resolved.key16, why);
-        else if (!isUpToDate(response)) this.#notStorable(request, response.status, why);
-        return { kind: 'uncacheable', why, ticket, response: withheld ?? response, requestedAt, receivedAt };
-      }
-      const fill = this.#begin(request, ticket, async (begun) =>
-        this.#conclude(begun, request, await this.#upstream.adopt(begun, request, fetched)),
-      );
-      fill.invalidated = (this.#changedAt[groupOf(resolved.key16)] ?? 0) > changes;
-      fill.lockTimeout.start(startedAt);
-      fill.hurry();
-      if (fill.waiters.signal.aborted) cancel();
-      else fill.waiters.signal.addEventListener('abort', cancel);
-      return fill;
-    };
-    return this.#upstream
-      .send(request, cancellation)
-      .then(received, (error): Unfilled => ({ kind: 'failed', error: coded(error) }));
+    return () => (this.#changedAt[groupOf(key16)] ?? 0) > changes;
+  }
+
+  /** Stores the response to a request that was passed on. `cancel` is called if no client needs the rest of it. */
+  adopt(request: FillRequest, fetched: Fetched, cancel: () => void): Fill {
+    const fill = this.#begin(request, fetched.ticket, async (begun) =>
+      this.#evaluate(begun, request, fetched),
+    );
+    fill.hurry();
+    if (fill.waiters.signal.aborted) cancel();
+    else fill.waiters.signal.addEventListener('abort', cancel);
+    return fill;
   }
 
   /** Runs or joins a fill without a client. Returns `undefined` if nothing was stored. Throws if the origin fails. */
@@ -189,19 +212,9 @@ export class Fills {
     if (outcome.kind === 'uncacheable' && leader) outcome.response.body.destroy();
     // Warming must back off and try again, whoever has sent the request that has failed.
     else if (outcome.kind === 'uncacheable')
-      reportResponse(request, outcome.response, fill.lockTimeout.elapsedMs);
+      reportResponse(request, outcome.response, outcome.response.receivedAt - outcome.response.requestedAt);
     if (outcome.kind === 'streaming') outcome.body.hurry();
     return fill.done;
-  }
-
-  /** Stores the response to a POST, unless the resource is invalidated in the meantime. */
-  storePosted(exchange: Exchange, fetched: Fetched): void {
-    const request = fillFor('posted', detached(clientRequest(this.#context, exchange)));
-    this.#begin(request, fetched.ticket, async (fill) => {
-      const outcome = this.#evaluate(fill, request, fetched);
-      if (outcome.kind !== 'streaming') fetched.response.body.destroy();
-      return outcome;
-    });
   }
 
   /** Marks the fills of a changed resource as outdated. They still serve their waiting clients, but store nothing. */
@@ -240,35 +253,33 @@ export class Fills {
     fill.names = [];
   }
 
-  #begin(request: FillRequest, ticket: FetchTicket, run: (fill: Fill) => Promise<FillOutcome>): Fill {
+  #begin(
+    request: FillRequest,
+    ticket: FetchTicket,
+    run: (fill: Fill) => Promise<FillOutcome>,
+    lock?: Lock<Fill>,
+  ): Fill {
     const { resolved, requester, replication } = request;
     const { deps, options } = this.#context;
     const fill = new Fill(
       resolved.key16,
       ticket,
       new Waiters(deps.clock, requester),
-      new LockTimeout(deps.clock, options.collapseTimeoutMs, () => this.#expectedMs(request)),
+      lock ?? new Lock(deps.clock, options.collapseTimeoutMs),
       run,
       replication?.pace,
     );
     fill.isOwnRequest = isOwnRequest(request);
+    fill.tags = request.stored?.replica.tags ?? [];
     this.#all.set(fill.key16, [...this.#of(fill.key16), fill]);
     void fill.done.then(() => {
       fill.waiters.retain();
-      fill.lockTimeout.end();
       const others = this.#of(fill.key16).filter((other) => other !== fill);
       if (others.length > 0) this.#all.set(fill.key16, others);
       else this.#all.delete(fill.key16);
       this.withdraw(fill);
     });
     return fill;
-  }
-
-  /** See `Cacheability.expectedMs`. Presage sends background requests only for responses that it expects to share. */
-  #expectedMs({ resolved, stored, isBackground, stripped }: FillRequest): number {
-    const isFixed = sliceOf(resolved.key) || namedHashOf(resolved.key);
-    const isShareable = isBackground || stripped?.expected || (stored?.lifetimeMs ?? 0) > 0 || isFixed;
-    return isShareable ? Number.POSITIVE_INFINITY : this.cacheability.expectedMs(resolved);
   }
 
   async #run(fill: Fill, request: FillRequest): Promise<FillOutcome> {
@@ -279,7 +290,7 @@ export class Fills {
     } catch (error) {
       const byParent = coded(error).data.discarded as Discarded | undefined;
       if (!byParent) throw error;
-      return this.#discard(fill, this.stripping.discarded(request, byParent));
+      return this.#discard(fill, byParent);
     }
   }
 
@@ -293,15 +304,24 @@ export class Fills {
     const { stripped } = request;
     if (!stripped || obtained.kind === 'stored') return this.#conclude(fill, request, obtained);
     const { response } = obtained.fetched;
-    if (this.#servesStale(request, response.status)) return this.#conclude(fill, request, obtained);
-    const validated = await this.stripping.validate(request, stripped, response);
-    if (typeof validated !== 'string')
+    // A child must learn if the origin refuses this PoP. It validates the response too.
+    const isOfParent = request.isForChild && (response.status === 403 || isDistress(response.status));
+    if (isOfParent || this.#servesStale(request, response.status))
+      return this.#conclude(fill, request, obtained);
+    const result = await validated(this.#context, request.resolved, stripped, response);
+    if (typeof result !== 'string')
       return this.#conclude(fill, request, {
         ...obtained,
-        fetched: { ...obtained.fetched, response: validated },
+        fetched: { ...obtained.fetched, response: result },
       });
-    if (validated === 'refused') dropIfWithdrawn(this.#context, request, response.status);
-    return this.#discard(fill, validated);
+    if (result === 'refused') this.#withdrawExpired(request, response.status);
+    return this.#discard(fill, result);
+  }
+
+  /** An origin may refuse background requests, or the credentials of one reader, and still serve other clients. */
+  #withdrawExpired(request: FillRequest, status: number, successor?: Replica): void {
+    if (!isOwnRequest(request) && request.lane !== 'authorized' && !sliceOf(request.resolved.key))
+      void withdrawExpired(this.#context, request.stored, status, successor);
   }
 
   /** Returns the stored response for a client whose fill has got an error. */
@@ -327,27 +347,26 @@ export class Fills {
     if (obtained.kind === 'stored') {
       const { lifetimeMs, status } = this.#context.stored(obtained.replica);
       if (sliceOf(request.resolved.key)) return obtained;
-      if (lifetimeMs === 0) this.cacheability.notReusable(request, status);
+      if (lifetimeMs === 0) this.#notReusable(request, status);
       // A peer's replica may be older than the last response.
       else if (obtained.how === 'peer') this.cacheability.wasReusable(request.resolved);
-      else this.cacheability.reusable(request, status, fill.lockTimeout.elapsedMs);
+      else this.cacheability.reusable(request.resolved, unknownPartOf(request.lines));
       return obtained;
     }
     if (obtained.kind === 'replaced') return { ...obtained.fetched, kind: 'uncacheable', why: 'partial' };
     const outcome = this.#evaluate(fill, request, obtained.fetched);
     if (outcome.kind === 'uncacheable' && outcome.why !== 'overload')
-      dropIfWithdrawn(this.#context, request, outcome.response.status);
+      this.#withdrawExpired(request, outcome.response.status);
+    if (outcome.kind === 'streaming' && isRefusal(outcome.status) && request.stored?.status === 200)
+      void outcome.stored.then((replica) => this.#withdrawExpired(request, outcome.status, replica));
     if (outcome.kind === 'streaming' && isParticular(outcome.variant))
-      void outcome.stored.then((replica) => replica && this.#commonVariants.consider(request, replica));
+      void outcome.stored.then((replica) => replica && this.commonVariants.consider(request, replica));
     return outcome;
   }
 
-  #notStorable(request: FillRequest, status: number, why: Uncacheable): void {
-    const { resolved, hasAuthorization, directives } = request;
-    this.cacheability.explain(resolved.key16, why);
-    // A client must not be able to disable collapsing for other clients with its own request headers.
-    const clientMade = hasAuthorization || directives.has('no-store');
-    if (status < 500 && !clientMade && !sliceOf(resolved.key)) this.cacheability.notReusable(request, status);
+  #notReusable({ resolved, lines, crossed }: FillRequest, status: number): void {
+    if (!crossed && !sliceOf(resolved.key))
+      this.cacheability.notReusable(resolved, unknownPartOf(lines), status);
   }
 
   #evaluate(fill: Fill, request: FillRequest, fetched: Fetched): FillOutcome {
@@ -366,20 +385,13 @@ export class Fills {
       });
       return { kind: 'failed', error };
     }
-    const uncacheable = (why: Uncacheable, passed = response): Unfilled => {
+    const uncacheable = (why: Uncacheable): FillOutcome => {
       cacheability.explain(key16, why);
-      return { kind: 'uncacheable', why, ...fetched, response: passed };
+      return { kind: 'uncacheable', why, ...fetched };
     };
     // A cacheable error must not replace a response that a higher limit would still let this PoP serve.
     const held = this.#heldAfter(request, status);
     if (held && !isFailure(held.status)) return uncacheable('status');
-    const withheld = !isSlice && this.stripping.observe(request, response);
-    if (withheld) {
-      // The waiting requests now take another way, and must not find this fill again.
-      this.withdraw(fill);
-      this.#noteVary(key16, keyedNames(response));
-      return uncacheable(request.isRestored ? 'unchanged' : 'cookie', withheld);
-    }
     if (isUpToDate(response)) return { ...fetched, kind: 'uncacheable', why: 'partial' };
     const wasEndless = cacheability.whyUncacheable(key16) === 'event-stream';
     cacheability.explain(key16, undefined);
@@ -397,45 +409,47 @@ export class Fills {
     );
     const framed = response.framed || bodiless(status);
     const why =
-      whyNotStored(request, policy) ??
+      policy.refusal ??
       // An audit must not repeat a request that may be valid only once, and a 304 would confirm a forged body.
       (fetched.parent && policy.lifetimeMs === 0 && !request.isBackground && !isSlice
         ? 'freshness'
         : undefined) ??
       (!framed ? 'framing' : length > options.maxObjectBytes ? 'size' : undefined);
     if (why) {
-      this.#notStorable(request, status, why);
+      this.#notReusable(request, status);
       return uncacheable(why);
     }
-    const end = endOf(response, policy);
+    const end = endOf(resolved, response, policy);
     if (end === 'doubtful' && wasEndless && cacheability.wasNotReusable(key16))
       return uncacheable('event-stream');
     const fields = storedFields(response, policy.omit);
     const headers = file ? headFields(fields, file.size) : fields;
     if (file && policy.omit.some((name) => VERSION_FIELDS.has(name))) return uncacheable('private');
     if (!areStorable(headers) || exceeds(limits.key, request.resolved.key.length)) return uncacheable('size');
-    fill.tags = surrogateKeysOf(headers);
-    if (!tagsFit(fill.tags)) {
+    const tags = surrogateKeysOf(headers);
+    fill.tags = [...fill.tags, ...tags];
+    if (!tagsFit(tags)) {
       const reason = `its surrogate keys have more than ${TAGS_LENGTH_MAX} characters`;
       this.#writer.notStored(request.resolved, new PresageError('ORIGIN_PROTOCOL', reason));
-      cacheability.notReusable(request, status);
+      this.#notReusable(request, status);
       return uncacheable('size');
     }
     const { names, lifetimeMs } = policy;
-    this.#noteVary(key16, names);
-    const variant = variantFor(lines, { status, headers });
+    this.noteVary(key16, names);
+    const variant = request.crossed?.variant ?? variantFor(lines, { status, headers });
     if (exceeds(limits.variant, variant.length)) return uncacheable('vary');
     if (!this.#writer.accepts(file || isSlice ? 0 : response.length)) return uncacheable('overload');
     this.#context.deps.cluster?.audits?.observeLifetime(request.resolved.site.id, lifetimeMs);
     if (lifetimeMs === 0 && !isSlice) {
       // Each request needs its own revalidation, so collapsing would only delay it.
-      cacheability.notReusable(request, status);
+      this.#notReusable(request, status);
       this.withdraw(fill);
-    } else {
-      const record = () => cacheability.reusable(request, status, fill.lockTimeout.elapsedMs);
+    } else if (!request.crossed || !isParticular(variant)) {
+      const record = () => cacheability.reusable(resolved, unknownPartOf(lines));
       if (end === 'doubtful') void fill.done.then((replica) => replica && record());
       else if (!isSlice) record();
-      if (fill.names.length > 0) this.#publish(fill, this.#nameOf({ ...request, stored: undefined }));
+      if (!request.uncollapsed && !fill.invalidated)
+        this.#publish(fill, this.nameOf({ resolved, lines, stored: undefined }));
     }
     this.#context.partials.drop(key16);
     return this.#writer.stream(fill, request, file ? this.slicer.cutHead(file, fetched, fill) : fetched, {

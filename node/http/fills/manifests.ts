@@ -12,7 +12,7 @@ import { discard, ownResponse, startOf } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { digestOf, namedHashOf, withDigest } from '../semantics/named-content.ts';
-import type { Fill, FillRequest, UpstreamRequest } from './fill.ts';
+import type { Fill, FillRequest, SharedRequest } from './fill.ts';
 import { fillFor } from './fill-request.ts';
 import { DECODED_BYTES_MAX, decoded, hasHash } from './hash-check.ts';
 import { PullBudget, statedPulls } from './pull-budget.ts';
@@ -55,7 +55,7 @@ export class Manifests {
   readonly #context: EdgeContext;
   readonly #fills: Joining;
   /** The last request for a tag, by the manifest that no PoP had. */
-  readonly #resolved = new BoundedMap<Key16, UpstreamRequest>(RESOLVED_MAX);
+  readonly #resolved = new BoundedMap<Key16, SharedRequest>(RESOLVED_MAX);
 
   constructor(context: EdgeContext, fills: Joining) {
     this.#context = context;
@@ -93,7 +93,7 @@ export class Manifests {
     if (pulling === 'within-budget' && !named && this.budget.spend(site.id, headers)) return send('GET');
     // The client could not pull the new image, but it can get the old one.
     if (request.staleIfError && statedPulls(headers, 'remaining') === 0) return withStatus(429);
-    if (named && !request.isBackground && !request.needsForwardAuth)
+    if (named && !request.isBackground && request.lane !== 'authorized')
       this.#resolved.set(named.resolved.key16, detached(request));
     return unpulled;
   }
@@ -102,7 +102,7 @@ export class Manifests {
    * Returns the checked content of a manifest whose URL names its digest, or the response of a failing registry. Returns
    * `undefined` if it is not to be had.
    */
-  async read(outgoing: UpstreamRequest, pulling: Pulling): Promise<Buffer | OriginResponse | undefined> {
+  async read(outgoing: SharedRequest, pulling: Pulling): Promise<Buffer | OriginResponse | undefined> {
     const { index } = this.#context.deps;
     const { key, key16 } = outgoing.resolved;
     const ofReplica = (replica: Replica) => contentOf(key, replica.headers, this.#context.read(replica));
@@ -146,7 +146,7 @@ function isSame(head: Fields, stored: Fields): boolean {
 }
 
 /** Turns the request for a tag into one for the manifest that the response to its HEAD names. */
-function byDigest(request: FillRequest, head: Fields): UpstreamRequest | undefined {
+function byDigest(request: FillRequest, head: Fields): SharedRequest | undefined {
   const digest = digestOf(head);
   // The digest of Docker's first format leaves out the signature in the body.
   if (!digest || firstOf(head, 'content-type')?.includes('distribution.manifest.v1')) return undefined;

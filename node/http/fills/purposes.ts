@@ -27,18 +27,18 @@ export const PURPOSES = {
   client: row('if-faster', 'any', 'by-size', 'join'),
   /** A client waits for all slices of a file. */
   download: row('if-faster', 'any', 'by-size', 'join', true),
-  /** A download will need this slice, which its slow response from the origin would bring last. It does not depend on it. */
-  tail: row('never', 'any', 'by-size', 'join', true),
+  /** A personal request would read the replica of a peer. The origin is not asked, so no other request may depend on it. */
+  holders: row('if-faster', 'any', 'by-size', 'off'),
   /** A client waits for a range of an unknown file. One byte must not cost a file, and an error may be due to the range. */
   range: row('if-faster', 200, 'head', 'join'),
   /** A client waits for a range past the known end of a file, which a fill in progress may not have either. */
   growth: row('never', 200, 'head', 'restart'),
   /** A manifest is wanted only if a PoP has it, as for a client that resolves a tag with HEAD. */
   resolution: row('if-faster', 200, 'by-size', 'join'),
-  /** A client has got a stale response, or one that could not be stored because of its cookies. */
+  /** A client has got a stale response. */
   revalidation: row('never', 'any', 'by-size', 'join'),
-  /** The response to a POST is already arriving, and declares that it also answers GET. */
-  posted: row('never', 'any', 'whole', 'off'),
+  /** The response to a request that was passed on is already arriving, and may be stored. */
+  passed: row('never', 'any', 'whole', 'restart'),
   /** A client is about to request this part of a page, stream or package. */
   part: row('if-faster', 200, 'by-size', 'join'),
   /** Proactive replication. It may be too early or lack a header of the clients, so its error must not reach them. */

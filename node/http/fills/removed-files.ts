@@ -32,6 +32,9 @@ import type { Obtained } from './upstream.ts';
 /** Searches at the peers for one site. Each costs many calls, and clients can invent any number of missing files. */
 const SEARCHES: Rate = { perSecond: 20, burst: 500 };
 
+/** The fill or the pass that has got the origin's response. */
+type Asking = Pick<Fill, 'invalidated' | 'awaited'>;
+
 /** Serves stored files that the origin has removed (`keepRemoved`). */
 export class RemovedFiles {
   readonly #context: EdgeContext;
@@ -49,17 +52,17 @@ export class RemovedFiles {
   }
 
   /** Returns the kept file if the origin has answered that it is missing, and otherwise `obtained`. */
-  inPlaceOf(obtained: Obtained, fill: Fill, request: FillRequest): Obtained | Promise<Obtained> {
+  inPlaceOf(obtained: Obtained, fill: Asking, request: FillRequest): Obtained | Promise<Obtained> {
     if (obtained.kind !== 'fetched') return obtained;
     const { fetched } = obtained;
-    const { key, effectiveRules, signed } = request.resolved;
+    const { key, effectiveRules } = request.resolved;
     if (
       !isRemoval(effectiveRules.settings, key, fetched.response) ||
       keepMsOf(effectiveRules.settings, key) === 0
     )
       return obtained;
     // Origins also refuse credentials with 404, or with a login page.
-    if (request.hasAuthorization || request.needsForwardAuth || signed || sliceOf(key)) return obtained;
+    if (request.lane !== 'anonymous' || sliceOf(key)) return obtained;
     return this.#find(fill, request, fetched).then(
       (kept) => {
         if (kept) discard(fetched.response);
@@ -90,7 +93,7 @@ export class RemovedFiles {
     return (await this.#complete(fillFor('removal', outgoing, { stored }))) !== undefined;
   }
 
-  async #find(fill: Fill, request: FillRequest, fetched: Fetched): Promise<Obtained | undefined> {
+  async #find(fill: Asking, request: FillRequest, fetched: Fetched): Promise<Obtained | undefined> {
     const { index } = this.#context.deps;
     const { resolved, lines, purpose } = request;
     const files = (await index.load(resolved.key16)).filter((replica) =>
@@ -110,7 +113,7 @@ export class RemovedFiles {
   }
 
   async #fromPeers(
-    { awaited }: Fill,
+    { awaited }: Asking,
     { resolved, lines, source }: FillRequest,
   ): Promise<Obtained | undefined> {
     const now = this.#context.deps.clock.monotonic();

@@ -2,6 +2,7 @@ import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { memoized } from '../../../protocol/core/memoized.ts';
 import { isAddress } from '../../../protocol/core/networks.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
+import type { Stripped } from '../../../protocol/replication/parent-messages.ts';
 import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
 import { hostName, isSigned } from '../../../protocol/sites/key.ts';
 import type { Exchange } from '../admission/exchange.ts';
@@ -9,13 +10,13 @@ import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
 import { forwarded } from '../proxy/origin-request.ts';
+import { hasUnkeyedCookies } from '../semantics/cache-policy.ts';
 import { PRODUCT, packHeaders, unpackHeaders } from '../semantics/client-headers.ts';
-import { Directives } from '../semantics/directives.ts';
 import { endToEnd, type Fields, linesOf, withoutFields } from '../semantics/fields.ts';
 import { ADDRESS_FIELD, CREDENTIALS, isDropped, NARROWING } from '../semantics/request-fields.ts';
-import { crossOriginOf, FACTS } from '../semantics/variants.ts';
+import { crossOriginOf, FACTS, nameOf, unkeyedNames } from '../semantics/variants.ts';
 import { COMMON_ENCODINGS, type RequestLines, SCHEME_FIELD } from '../semantics/vary.ts';
-import type { FillRequest, UpstreamRequest } from './fill.ts';
+import type { FillRequest, PersonalRequest, SharedRequest, UpstreamRequest } from './fill.ts';
 
 /** Fields for content negotiation that select the variant for current browsers. */
 export const commonFields = (isHttps: boolean): Fields => [
@@ -31,6 +32,8 @@ export const commonFields = (isHttps: boolean): Fields => [
 const OWN_ADDRESS = '198.51.100.1';
 /** One field of a variant key that may be sent without a client, because it identifies none. */
 const NEGOTIATED = /(accept|accept-encoding|accept-language|origin|x-forwarded-proto)\n(?:-|=([ -~]*))\n/gy;
+
+const PERSONAL_FACTS = new Set<string>([FACTS.unknown, FACTS.token, FACTS.presetCookies]);
 
 /** Whether a request without a client can select a variant. */
 export const isSelectable = memoized((variant) => variant.replace(NEGOTIATED, '') === '');
@@ -50,11 +53,37 @@ export function fieldsSelecting(variant: string, repeated: Fields = []): Fields 
   return [...fields];
 }
 
-/** Returns a client's own request. */
-export function clientRequest(context: EdgeContext, exchange: Exchange): UpstreamRequest {
+/** Returns a client's request without any personal header. The callers in `misses/crossings.ts` decide whether to send it. */
+export function sharedRequest(context: EdgeContext, exchange: Exchange, stripped?: Stripped): SharedRequest {
   const { request, resolved, permit, child } = exchange;
+  const isAuthorized = request.lane === 'authorized';
+  const unknown = isAuthorized ? [] : request.lines(FACTS.unknown).map(nameOf);
+  const isHidden = (name: string) => CREDENTIALS.has(name) || unknown.includes(name);
+  const fields = forwarded(context, exchange, true);
+  const isPersonal = request.lane === 'personal';
+  return {
+    lane: isAuthorized ? 'authorized' : resolved.signed ? 'signed' : 'anonymous',
+    resolved,
+    path: request.hasAuthorization || request.isRestored || isHidden(':path') ? resolved.path : request.path,
+    lines: isPersonal
+      ? (name) => (isHidden(name) || PERSONAL_FACTS.has(name) ? [] : request.lines(name))
+      : request.lines,
+    headers: fields.filter(([name]) => name === 'via' || !isHidden(name)),
+    credentials: isAuthorized ? fields.filter(([name]) => CREDENTIALS.has(name)) : [],
+    requester: permit,
+    stripped,
+    isBackground: child?.isBackground ?? false,
+    isForChild: child !== undefined,
+    uncollapsed: false,
+  };
+}
+
+/** Returns a client's own request, as the rules shape it. */
+export function clientRequest(context: EdgeContext, exchange: Exchange): PersonalRequest {
+  const { request, resolved, permit } = exchange;
   const { hasAuthorization, needsForwardAuth, directives, lines, path, isRestored } = request;
   return {
+    lane: 'personal',
     resolved,
     path,
     lines,
@@ -63,15 +92,12 @@ export function clientRequest(context: EdgeContext, exchange: Exchange): Upstrea
     hasAuthorization,
     needsForwardAuth,
     directives,
-    isBackground: child?.isBackground ?? false,
-    isForChild: child !== undefined,
     isRestored,
-    uncollapsed: hasAuthorization || directives.has('no-store'),
   };
 }
 
 /** Returns a client's request with the cookies and parameters that the rules remove. It still selects the same variant. */
-export function unchangedRequest(context: EdgeContext, exchange: Exchange): UpstreamRequest {
+export function unchangedRequest(context: EdgeContext, exchange: Exchange): PersonalRequest {
   const { request, resolved } = exchange;
   const outgoing = clientRequest(context, exchange);
   if (!request.isReduced) return outgoing;
@@ -86,11 +112,34 @@ export function unchangedRequest(context: EdgeContext, exchange: Exchange): Upst
   };
 }
 
+/** Returns a request for a common response: without the unknown headers that its Vary does not name, and canonical. */
+export function withoutUnkeyed<Request extends UpstreamRequest>(request: Request, response: Fields): Request {
+  const unkeyed = new Set(unkeyedNames(request.lines, { headers: response }));
+  const keyed = request.lines(FACTS.unknown).filter((line) => !unkeyed.has(nameOf(line)));
+  return {
+    ...request,
+    path: unkeyed.has(':path') ? request.resolved.path : request.path,
+    headers: request.headers.filter(([name]) => !unkeyed.has(name)),
+    lines: (name) => (name === FACTS.unknown ? keyed : unkeyed.has(name) ? [] : request.lines(name)),
+  };
+}
+
+/** Returns a request without the cookies that would keep its response from the store, under these names in Vary. */
+export function withoutCookies(request: PersonalRequest, names: readonly string[] = []): PersonalRequest {
+  if (request.resolved.effectiveRules.settings.key?.cookies || !hasUnkeyedCookies(request, names))
+    return request;
+  return {
+    ...request,
+    headers: request.headers.filter(([name]) => name !== 'cookie'),
+    lines: (name) => (name === 'cookie' ? [] : request.lines(name)),
+  };
+}
+
 /** Returns a request without the signal of its client, so that its fill outlives the client. */
-export const detached = (
-  outgoing: UpstreamRequest,
+export const detached = <Request extends UpstreamRequest>(
+  outgoing: Request,
   network = outgoing.requester.network,
-): UpstreamRequest => ({
+): Request => ({
   ...outgoing,
   requester: { network },
 });
@@ -122,7 +171,7 @@ export function repeatedRequest(
   site: Site,
   replica: Pick<Replica, 'key' | 'key16' | 'variant' | 'clientHeaders'>,
   occasion?: Occasion,
-): UpstreamRequest | undefined {
+): SharedRequest | undefined {
   const fields = fieldsSelecting(
     replica.variant,
     repeated.fieldsFor(site, replica.key, replica.clientHeaders),
@@ -158,7 +207,7 @@ export function likeClientsOf(
 export const headersForParent = (headers: Fields): string =>
   packHeaders([
     ...headers.filter(([name]) => name === ADDRESS_FIELD),
-    ...withoutFields(headers, ADDRESS_FIELD, ...CREDENTIALS),
+    ...withoutFields(headers, ADDRESS_FIELD),
   ]);
 
 /**
@@ -167,10 +216,10 @@ export const headersForParent = (headers: Fields): string =>
  */
 export function onBehalfOfPeer(
   { via, repeated }: EdgeContext,
-  outgoing: UpstreamRequest,
+  outgoing: SharedRequest,
   variant: string,
   packed: string,
-): UpstreamRequest {
+): SharedRequest {
   const { site, key, host } = outgoing.resolved;
   const stated = withoutFields(unpackHeaders(packed), 'via', ...CREDENTIALS, ...NARROWING);
   const address = stated.filter(([name, value]) => name === ADDRESS_FIELD && isAddress(value));
@@ -198,7 +247,7 @@ export function backgroundRequest(
   name: Pick<Replica, 'key' | 'key16'>,
   selecting: Fields,
   { isAwaited = false, isNamed = false }: Occasion = {},
-): UpstreamRequest {
+): SharedRequest {
   const resolved = resolvedKey(site, name);
   const { host, path, effectiveRules } = resolved;
   const { requestHeaders = {}, clientAddress = true, cors } = effectiveRules.settings;
@@ -220,9 +269,8 @@ export function backgroundRequest(
     headers: [...fields, ['via', via], ['x-forwarded-host', host]],
     isBackground: true,
     requester: { network: OWN_NETWORK },
-    hasAuthorization: false,
-    needsForwardAuth: false,
-    directives: Directives.NONE,
+    lane: resolved.signed ? 'signed' : 'anonymous',
+    credentials: [],
     uncollapsed: false,
   };
 }

@@ -1,6 +1,8 @@
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { EdgeContext } from '../cache/context.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { Fields } from '../semantics/fields.ts';
+import { isRemoved } from '../semantics/removals.ts';
 import { hasValidator, revalidationFields } from '../semantics/validators.ts';
 import { type UrlRecords, VARIANTS_MAX } from './url-records.ts';
 
@@ -35,3 +37,12 @@ export class Revalidations {
     if (!record.unprovenSince.has(content)) record.unprovenSince.set(content, receivedAt);
   }
 }
+
+/**
+ * Whether a 304 could confirm a response. After a rollback, it would leave a file marked as removed. And another origin may
+ * have an older date, or the same ETag, for other content.
+ */
+export const isRevalidable = (
+  { deps }: EdgeContext,
+  { isUnconfirmed, headers, replica }: StoredResponse,
+): boolean => !isUnconfirmed && !isRemoved(headers) && !deps.index.isSetAside(replica);

@@ -4,6 +4,8 @@ import type { Blobs, Follower } from '../../../protocol/core/ports/blobs.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Extent, Piece } from '../../../protocol/core/ports/extents.ts';
 import { recycle } from '../messages/piece-pool.ts';
+import { Silence } from '../messages/silence.ts';
+import { STALLED } from '../origins/body-reader.ts';
 import type { Fields } from '../semantics/fields.ts';
 
 /** Maximum size of the part of a streaming body that is in memory, bytes. */
@@ -42,6 +44,10 @@ export class StreamingBody implements Follower {
   #attached = false;
   /** Trailer fields that came after the last byte; they are not stored (RFC 9110 §6.5.1). */
   trailers: Fields = [];
+  /** The silence of the source, and the length from which it is a stall, real ms. */
+  silence: Silence;
+  stallMs = Number.POSITIVE_INFINITY;
+  #cancelWatch: (() => void) | undefined;
   #waiting: (() => void)[] = [];
   #draining: (() => void)[] = [];
   readonly #readers = new Set<{ at: number }>();
@@ -50,6 +56,12 @@ export class StreamingBody implements Follower {
   constructor({ blobs, clock }: { readonly blobs: Pick<Blobs, 'pieces'>; readonly clock: Clock }) {
     this.#blobs = blobs;
     this.#clock = clock;
+    this.silence = new Silence(clock);
+  }
+
+  /** Whether the source has stopped sending. That counts like a head that does not come. */
+  get isStalled(): boolean {
+    return this.#state === 'open' && this.silence.ms > this.stallMs;
   }
 
   /** Number of bytes received so far. */
@@ -164,6 +176,8 @@ export class StreamingBody implements Follower {
   stored(hash: BlobHash | undefined): void {
     if (hash === undefined) this.#storing = false;
     this.#stored.resolve(hash);
+    this.#cancelWatch?.();
+    this.#cancelWatch = undefined;
     this.#cancelLate?.();
     this.#wake();
     const isLost = hash === undefined && !this.#isSettled && !this.#failure;
@@ -193,9 +207,10 @@ export class StreamingBody implements Follower {
   }
 
   /**
-   * Yields the bytes from `start` to `end` (exclusive) as they arrive. Throws the origin's error or `CONTENT_MISSING`.
+   * Yields the bytes from `start` to `end` (exclusive) as they arrive. Throws the origin's error or `CONTENT_MISSING`. A
+   * reader that `hasChoice` of another source gets `STALLED` in place of a long wait.
    */
-  async *read(start = 0, end = Number.POSITIVE_INFINITY): AsyncGenerator<Piece> {
+  async *read(start = 0, end = Number.POSITIVE_INFINITY, hasChoice = false): AsyncGenerator<Piece> {
     const reader = { at: start };
     this.#attached = true;
     this.#readers.add(reader);
@@ -216,6 +231,7 @@ export class StreamingBody implements Follower {
           yield piece;
           this.#drained();
         } else if (this.#state === 'open' || reader.at < this.#end) {
+          if (hasChoice) this.#watchForStall();
           await new Promise<void>((resolve) => this.#waiting.push(resolve));
         } else {
           if (this.#failure) throw this.#failure;
@@ -227,6 +243,15 @@ export class StreamingBody implements Follower {
       this.#releaseFile();
       this.#drained();
     }
+  }
+
+  #watchForStall(): void {
+    if (this.isStalled) throw STALLED;
+    if (!Number.isFinite(this.stallMs) || this.#state !== 'open') return;
+    this.#cancelWatch ??= this.#clock.after(Math.ceil(this.stallMs - this.silence.ms) + 1, () => {
+      this.#cancelWatch = undefined;
+      this.#wake();
+    });
   }
 
   #pieceAt(start: number, end: number): Piece | undefined {

@@ -1,26 +1,21 @@
 import { Readable } from 'node:stream';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
-import { isFailure, isServerError } from '../../../protocol/core/origin-statuses.ts';
-import { arrived, type FetchTicket, type Replica } from '../../../protocol/core/replica.ts';
+import { isFailure } from '../../../protocol/core/origin-statuses.ts';
+import { arrived, type Replica } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
-import { asksAlike } from '../../../protocol/sites/periods.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { HedgedPull, ParentRoute, PeerFill, PeerUse } from '../cache/cluster.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { freshen } from '../cache/freshen.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
-import type { Signal } from '../messages/cancellation.ts';
-import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
-import { underRules } from '../proxy/origin-request.ts';
-import { whyNotStored } from '../semantics/cache-policy.ts';
 import type { Fields } from '../semantics/fields.ts';
-import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
-import { isRemoved } from '../semantics/removals.ts';
+import { isRegistryManifest } from '../semantics/named-content.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
-import { unkeyedNames, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
+import { unkeyedNames } from '../semantics/variants.ts';
 import type { Auditor } from './auditor.ts';
 import { turnOf } from './background-turn.ts';
+import { isShareablePart } from './continued-reply.ts';
 import type { Fill, FillOutcome, FillRequest } from './fill.ts';
 import {
   extentOf,
@@ -32,13 +27,12 @@ import {
 } from './fill-request.ts';
 import { hedged } from './hedged-pull.ts';
 import type { FetchedManifest, Manifests } from './manifests.ts';
+import { fetchDirectly, isBeforeMove, keyed, ticketFor } from './origin-fetch.ts';
 import type { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
 import { likeClientsOf } from './requests.ts';
-import { Revalidations } from './revalidations.ts';
-import { fetchRest } from './slices/origin-ranges.ts';
+import { isRevalidable, type Revalidations } from './revalidations.ts';
 import type { Slicer } from './slices/slicer.ts';
-import type { UrlRecords } from './url-records.ts';
 
 // The source of a fill. The PoPs form a tiered cache: a peer is often nearer than the origin, and saves it egress.
 //
@@ -64,21 +58,13 @@ export type Obtained =
   | Extract<FillOutcome, { kind: 'stored' }>
   | { readonly kind: 'fetched' | 'replaced'; readonly fetched: Fetched };
 
-/** No rules have this config hash, so a response with it is neither stored nor shared. */
-const FORMER_CONFIG = 'former';
-
-/** The fill or the single client for which an origin request is sent. */
-interface Sender extends Pick<Fill, 'ticket'> {
-  readonly waiters: Pick<OriginRequest, 'queued'> & { readonly signal: Signal; readonly unawaited?: Signal };
-}
-
 type PeerHooks = Pick<Parameters<PeerFill['fill']>[1], 'onSlowerPeers' | 'onOffer'>;
 
 interface UpstreamParts {
   readonly slicer: Slicer;
   readonly manifests: Manifests;
   readonly pauses: Pauses;
-  readonly records: UrlRecords;
+  readonly revalidations: Revalidations;
 }
 
 /** Gets the response for a fill: from other PoPs if possible, otherwise from the origin. */
@@ -90,8 +76,12 @@ export class Upstream {
   readonly #pauses: Pauses;
   readonly #revalidations: Revalidations;
 
-  constructor(context: EdgeContext, { slicer, manifests, pauses, records }: UpstreamParts, auditor: Auditor) {
-    this.#revalidations = new Revalidations(records);
+  constructor(
+    context: EdgeContext,
+    { slicer, manifests, pauses, revalidations }: UpstreamParts,
+    auditor: Auditor,
+  ) {
+    this.#revalidations = revalidations;
     this.#manifests = manifests;
     this.#pauses = pauses;
     this.#context = context;
@@ -99,26 +89,14 @@ export class Upstream {
     this.#auditor = auditor;
   }
 
-  /** Records the purges that are applied now, and the rules that shape the request. */
-  ticket(resolved: Resolved): FetchTicket {
-    const { key, key16, site, effectiveRules } = resolved;
-    const configHash = this.#isBeforeMove(resolved) ? FORMER_CONFIG : effectiveRules.configHash;
-    return this.#context.deps.index.begin(key, key16, site.id, configHash);
-  }
-
-  /** Whether the site has moved since the request began. It still goes to the old origin, so its response must not be stored. */
-  #isBeforeMove({ site, name }: Resolved): boolean {
-    return !asksAlike(site, this.#context.deps.site(name) ?? site);
-  }
-
   /** Returns the way through a parent, unless a fill should go directly. */
   routeOf(request: FillRequest): ParentRoute | undefined {
     const { cluster } = this.#context.deps;
-    const use = peerUseOf(request);
+    const use = peerUseOf(request.isDirect ? { ...request, skipsPeers: false } : request);
     if (!use || !cluster?.hasPeers() || !mayUseParent(request)) return undefined;
     // A parent must not carry a background request past a pause.
     if (turnOf(request) && this.#context.background.of(request.resolved).pausedMs > 0) return undefined;
-    return cluster.parents?.routeFor(request.resolved, request.headers, use);
+    return cluster.parents?.routeFor(request, use, request.isDirect || request.uncollapsed);
   }
 
   /**
@@ -127,12 +105,11 @@ export class Upstream {
    */
   async obtain(fill: Fill, request: FillRequest): Promise<Obtained & { readonly sent?: FillRequest }> {
     const { index, demand, cluster } = this.#context.deps;
-    let reserve: HedgedPull | undefined;
     let model: Pick<Replica, 'variant' | 'clientHeaders'> | undefined =
       request.replication && (request.stored?.replica ?? index.get(fill.key16)[0]);
     const hooks: PeerHooks = {
       onSlowerPeers(holders) {
-        reserve = holders;
+        fill.reserve = holders;
       },
       onOffer(offered) {
         model = offered;
@@ -162,15 +139,14 @@ export class Upstream {
       (request.staleIfError || (request.stored && PURPOSES[request.purpose].status === 'same'))
     )
       throw new PresageError('ORIGIN_UNREACHABLE', 'the origin has asked for a pause', { status: 429 });
-    if (request.replication?.isPeersOnly && fill.waiters.abandonIfAlone())
+    if (request.purpose === 'holders' || (request.replication?.isPeersOnly && fill.waiters.abandonIfAlone()))
       throw new PresageError('CONTENT_MISSING', 'no other PoP has sent the file');
-    fill.lockTimeout.start();
-    if (use) fill.ticket = this.ticket(request.resolved);
+    if (use) fill.ticket = ticketFor(this.#context, request.resolved);
     const suspect = [request.stored, found].find((one) => one && (isAudit || !index.isTrusted(one.replica)));
     const sent = likeClientsOf(this.#context, request, model);
     if (!suspect) {
       const origin = this.#askOrigin(fill, sent, request.stored);
-      reserve ??= this.#newerAtPeers(fill, request);
+      const reserve = fill.reserve ?? this.#newerAtPeers(fill, request);
       const obtained = reserve ? this.#hedged(origin, request, reserve) : origin;
       return sent === request ? obtained : { ...(await obtained), sent };
     }
@@ -181,16 +157,6 @@ export class Upstream {
     return proven
       ? { ...arrived(proven), kind: 'stored', how: 'verified' }
       : { ...(await this.#askOrigin(fill, sent, undefined)), sent };
-  }
-
-  /** Sends a request that has no fill yet. */
-  send(request: FillRequest, signal: Signal): Promise<Fetched> {
-    return this.#send(request, [], { ticket: this.ticket(request.resolved), waiters: { signal } });
-  }
-
-  /** Continues with the response to `send`, once it has a fill. */
-  adopt(fill: Fill, request: FillRequest, fetched: Fetched): Promise<Obtained> {
-    return this.#askOrigin(fill, request, undefined, fetched);
   }
 
   /** Keeps the holders in reserve if the stored response is too old to be served when the origin fails. */
@@ -245,21 +211,12 @@ export class Upstream {
   }
 
   /** Fetches a resource, or revalidates `held`. Repeats the request only after a response that could be stored. */
-  async #askOrigin(
-    fill: Fill,
-    request: FillRequest,
-    held: StoredResponse | undefined,
-    first?: Fetched,
-  ): Promise<Obtained> {
+  async #askOrigin(fill: Fill, request: FillRequest, held: StoredResponse | undefined): Promise<Obtained> {
     // Unknown headers must not change a common response through a 304.
     const isUnkeyed = held && !held.isParticular && unkeyedNames(request.lines, held).length > 0;
-    // After a rollback, a 304 would leave a file marked as removed.
-    let stored = isUnkeyed || held?.isUnconfirmed || (held && isRemoved(held.headers)) ? undefined : held;
-    // Another origin may have an older date, or the same ETag, for other content.
-    if (stored && this.#context.deps.index.isSetAside(stored.replica)) stored = undefined;
+    let stored = held && !isUnkeyed && isRevalidable(this.#context, held) ? held : undefined;
     for (let repeated = 0; ; ) {
-      const fetched: FetchedManifest =
-        (repeated === 0 && first) || (await this.#fetch(request, stored, fill));
+      const fetched: FetchedManifest = await this.#fetch(request, stored, fill);
       const { response } = fetched;
       this.#pauses.observe(request.resolved, request.lines, response);
       if (fetched.isUnpulled) {
@@ -281,7 +238,7 @@ export class Upstream {
         return { kind: 'fetched', fetched };
       }
       stored = undefined;
-      fill.ticket = this.ticket(request.resolved);
+      fill.ticket = ticketFor(this.#context, request.resolved);
     }
   }
 
@@ -291,7 +248,7 @@ export class Upstream {
     stored: StoredResponse,
     fetched: Fetched,
   ): Promise<Obtained | undefined> {
-    const freshened = await freshen(this.#context, request, request.resolved, stored, fetched);
+    const freshened = await freshen(this.#context, request.resolved, stored, fetched);
     if (freshened?.kind === 'stored')
       return {
         ...arrived(freshened.replica),
@@ -311,16 +268,16 @@ export class Upstream {
   }
 
   /** Whether a response could be stored, except that it was requested before a purge. */
-  #isPurged(request: FillRequest, { ticket, response }: Fetched): boolean {
-    if (!this.#context.deps.index.purgedSince(ticket, surrogateKeysOf(response.headers))) return false;
-    if (this.#isBeforeMove(request.resolved)) return false;
-    const whole = response.status === 206 ? { ...response, status: 200 } : response;
-    return !whyNotStored(request, this.#context.cachePolicyOf(request.resolved, whole, response.receivedAt));
+  #isPurged({ resolved, stored }: FillRequest, { ticket, response }: Fetched): boolean {
+    const tags = [...(stored?.replica.tags ?? []), ...surrogateKeysOf(response.headers)];
+    if (!this.#context.deps.index.purgedSince(ticket, tags) || isBeforeMove(this.#context, resolved))
+      return false;
+    return !this.#context.policyOfWhole(resolved, response).refusal;
   }
 
   #fetch(request: FillRequest, stored: StoredResponse | undefined, fill: Fill): Promise<Fetched> {
     const slice = sliceOf(request.resolved.key);
-    const { partials, deps } = this.#context;
+    const { deps } = this.#context;
     const conditions = stored && !slice ? this.#revalidations.conditionsFor(stored, deps.demand.now()) : [];
     // A revalidation costs the origin no body, and a 304 from a parent would leave no trace in the provenance.
     // But a slice whose pull has failed streams from the parent, which may only be busy.
@@ -336,15 +293,16 @@ export class Upstream {
       return this.#manifests.fetch(fill, request, stored, (method) =>
         method === 'GET' && !stored ? send([]) : this.#send(request, [], fill, method),
       );
-    // A personal response may have the validator of a shared one, but must get neither its fields nor its bytes.
-    const mayBePersonal = request.uncollapsed || request.isRestored || request.lines('cookie').length > 0;
-    const known = stored || mayBePersonal ? undefined : partials.select(request.resolved, request.lines);
-    return known ? fetchRest(known, send, deps.clock.now()) : send([]);
+    return send([]);
   }
 
   async #sendBy(route: ParentRoute, request: FillRequest, fields: Fields, fill: Fill): Promise<Fetched> {
     const throughParent = () => this.#throughParent(route, request, fields, fill);
-    if (!route.isReserve) return (await throughParent()) ?? this.#send(request, fields, fill);
+    if (!route.isReserve) {
+      const fetched = (await throughParent()) ?? (await this.#send(request, fields, fill));
+      if (!fetched.parent) route.wentDirectly?.(fetched.response.status);
+      return fetched;
+    }
     return hedged<Fetched>(this.#context.deps.clock, {
       origin: this.#send(request, fields, fill),
       afterMs: PROBE_MS,
@@ -371,9 +329,7 @@ export class Upstream {
       ...request,
       headers: [...request.headers, ...fields],
       signal: fill.waiters.signal,
-      waitsFor: (pulse) => {
-        fill.lockTimeout.pulse = pulse;
-      },
+      isShareable: (response) => isShareablePart(this.#context, request.resolved, response),
       direct: async (headers) => (await this.#send({ ...request, headers }, [], fill)).response,
     });
     if (!answer) return undefined;
@@ -383,7 +339,7 @@ export class Upstream {
     reportResponse(request, response, clock.monotonic() - startedAt);
     return {
       ticket,
-      response: keyed(request, response),
+      response: keyed(request, response, request.stored),
       parent,
       requestedAt: Math.min(requestedAt, receivedAt),
       receivedAt,
@@ -391,55 +347,39 @@ export class Upstream {
   }
 
   /** Sends the request of a client at once, and any other in its turn. */
-  #send(request: FillRequest, fields: Fields, sender: Sender, method?: 'GET' | 'HEAD'): Promise<Fetched> {
+  #send(request: FillRequest, fields: Fields, fill: Fill, method?: 'GET' | 'HEAD'): Promise<Fetched> {
     const turn = turnOf(request);
-    const send = () => this.#sendNow(request, fields, sender, method);
+    const send = () => this.#sendNow(request, fields, fill, method);
     if (!turn) return send();
-    const { signal, unawaited } = sender.waiters;
+    const { signal, unawaited } = fill.waiters;
     const queue = this.#context.background.of(request.resolved);
     return queue.run({ ...turn, signal, unawaited }, send, ({ response }) => response);
   }
 
-  #sendNow(
+  async #sendNow(
     request: FillRequest,
     fields: Fields,
-    { ticket, waiters }: Sender,
-    method: 'GET' | 'HEAD' = 'GET',
+    { ticket, waiters }: Fill,
+    method = 'GET',
   ): Promise<Fetched> {
-    const { demand, origin, clock, fetchTimes, cluster } = this.#context.deps;
-    const { resolved, path, requester, headers, interim, staleIfError, source, isBackground } = request;
-    const { site, effectiveRules } = resolved;
-    if (lacksCredentials(request)) return Promise.reject(new PresageError('CONTENT_UNCACHEABLE'));
+    const { clock } = this.#context.deps;
+    const { resolved, credentials, interim, stored, staleIfError, source, isBackground } = request;
+    if (lacksCredentials(request)) throw new PresageError('CONTENT_UNCACHEABLE');
     if (isBackground && this.#hasOldRules(resolved))
-      return Promise.reject(
-        new PresageError('CONTENT_FENCED', 'the rules have changed since the request was planned'),
-      );
-    const requestedAt = demand.now();
+      throw new PresageError('CONTENT_FENCED', 'the rules have changed since the request was planned');
     const startedAt = clock.monotonic();
-    const ruled = underRules(resolved, path, fields.length > 0 ? [...headers, ...fields] : headers);
-    const sent = origin.fetch({
-      site,
-      host: ruled.host,
-      settings: effectiveRules.settings,
-      path: ruled.path,
-      headers: isRegistryContent(resolved) ? uncoded(ruled.headers) : ruled.headers,
+    const fetched = await fetchDirectly(this.#context, request, [...credentials, ...fields], {
+      ticket,
+      stored,
       method,
       fills: sliceOf(resolved.key) ? 'slice' : 'resource',
-      network: requester.network,
       isDispensable: staleIfError || source !== 'client',
       signal: waiters.signal,
-      queued: (claim) => waiters.queued?.(claim),
+      queued: (claim) => waiters.queued(claim),
       interim,
     });
-    return sent.then((response) => {
-      if (!isServerError(response.status)) {
-        fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
-        // A PoP that ranks late for its first handshake would use a parent, and so never measure a warm connection.
-        cluster?.parents?.measured(site.id, response.firstByteMs ?? clock.monotonic() - startedAt);
-      }
-      reportResponse(request, response, clock.monotonic() - startedAt);
-      return { ticket, response: keyed(request, response), requestedAt, receivedAt: demand.now() };
-    });
+    reportResponse(request, fetched.response, clock.monotonic() - startedAt);
+    return fetched;
   }
 
   #hasOldRules({ name, key, effectiveRules }: Resolved): boolean {
@@ -489,21 +429,4 @@ export class Upstream {
       cancelTimeout?.();
     }
   }
-}
-
-const isRegistryContent = ({ effectiveRules, key }: Resolved): boolean =>
-  effectiveRules.settings.originAuth?.kind === 'registry' && namedHashOf(key) !== undefined;
-
-/** A large layer that a proxy compresses once more could not be checked, and so not be stored. */
-const uncoded = (headers: Fields): Fields =>
-  headers.map(([name, value]) => [name, name === 'accept-encoding' ? 'identity' : value]);
-
-/** Adds the Vary that the rules and the request imply. */
-function keyed({ resolved, headers, stored }: FillRequest, response: OriginResponse): OriginResponse {
-  const varied = withImpliedVary(
-    withRuledVary(response, resolved.effectiveRules.settings.key),
-    headers,
-    stored?.headers,
-  );
-  return varied === response.headers ? response : { ...response, headers: varied };
 }

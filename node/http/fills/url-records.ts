@@ -25,8 +25,10 @@ export interface UrlRecord {
   whyUncacheable?: Uncacheable | undefined;
   /** Whether it has had a response that others could reuse, which need not be its last one. */
   wasReusable?: boolean;
-  /** Hit-for-miss: the last response that could not be reused, by the `unknownPartOf` its request. */
-  notReusable?: BoundedMap<string, { readonly at: number; readonly until: number }> | undefined;
+  /** The last response of each queue that could not be reused, and whether it has turned the lock off; see `Cacheability`. */
+  notReusable?:
+    | BoundedMap<string, { readonly at: number; readonly until: number; readonly unlocks: boolean }>
+    | undefined;
   /** The names in Vary of the last storable response. */
   varyNames?: readonly string[];
   /** The way of the next range of a file that was not sliced: fetch all of it, or pass the range on at once. */
@@ -62,13 +64,13 @@ export class UrlRecords {
   }
 }
 
-/** Whether the last response to a request with these unknown headers could not be reused. */
-export const isHitForMiss = ({ notReusable }: UrlRecord, unknownPart: string, now: number): boolean =>
-  now < (notReusable?.get(unknownPart)?.until ?? Number.NEGATIVE_INFINITY);
+/** Whether the requests of a queue do not wait for each other (hit-for-miss). */
+export const isUnlocked = ({ notReusable }: UrlRecord, queue: string): boolean =>
+  notReusable?.get(queue)?.unlocks === true;
 
-/** Like `isHitForMiss`, if that response is recent. */
-export const isPassed = ({ notReusable }: UrlRecord, unknownPart: string, now: number): boolean =>
-  now < (notReusable?.get(unknownPart)?.at ?? Number.NEGATIVE_INFINITY) + PASS_MS;
+/** Like `isUnlocked`, if the response that has shown this is recent. */
+export const isPassed = (record: UrlRecord, queue: string, now: number): boolean =>
+  isUnlocked(record, queue) && now < (record.notReusable?.get(queue)?.at ?? 0) + PASS_MS;
 
 /** Returns the last size of a file that has recently changed it. */
 export const growingSizeOf = ({ growth }: UrlRecord, now: number): number | undefined =>

@@ -1,37 +1,39 @@
-import { sliceOf } from '../../../protocol/core/slices.ts';
+import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
-import { hasUnkeyedCookies } from '../semantics/cache-policy.ts';
-import { unkeyedNames } from '../semantics/variants.ts';
-import type { FillRequest } from './fill.ts';
-import { isOwnRequest } from './fill-request.ts';
 
 /** Statuses that tell what has become of a resource. Others concern one request, or the state of the origin. */
 const CONCLUSIVE = new Set([200, 204, 301, 302, 303, 307, 308, 401, 403, 404, 410, 451]);
-const MISSING = new Set([404, 410]);
+/** A soft purge of one URL. */
+const SOFT = {
+  views: [],
+  isReplaced: false,
+  isCreated: false,
+  namesHash: false,
+  isPosted: false,
+  isFolder: false,
+};
 
 /**
- * Drops an expired response if the origin now sends one that cannot replace it. Otherwise a page that was deleted or made
- * private would still be served while it is revalidated, and would return whenever the origin fails.
+ * Withdraws an expired response after the origin has sent one that cannot take its place. Otherwise a page that was
+ * deleted or made private would still be served while it is revalidated, and would return whenever the origin fails.
+ *
+ * A particular response goes alone. With any other, this PoP drops all variants except `successor`, and a soft purge ends
+ * their stale use at the other holders. Never rejects.
  */
-export function dropIfWithdrawn(context: EdgeContext, request: FillRequest, status: number): void {
-  const { stored, resolved, purpose } = request;
-  const { index, demand } = context.deps;
+export async function withdrawExpired(
+  { deps: { index, demand, written, cluster } }: EdgeContext,
+  stored: StoredResponse | undefined,
+  status: number,
+  successor?: Replica,
+): Promise<void> {
   if (!stored || !CONCLUSIVE.has(status) || stored.fresh(demand.now())) return;
-  // An origin may refuse background requests, and still serve clients.
-  if (isOwnRequest(request) || sliceOf(resolved.key)) return;
-  // Whoever has just got the stale response would get it again and again.
-  const isMissingForReader = purpose === 'revalidation' && MISSING.has(status);
-  if (!isMissingForReader && isPersonal(request, stored)) return;
-  void index.drop(resolved.key16, stored.replica.variant);
-}
-
-/** The response for a signed-in user proves nothing about the response for other clients. */
-function isPersonal(request: FillRequest, stored: StoredResponse): boolean {
-  const { lines, directives, hasAuthorization, needsForwardAuth, isRestored } = request;
-  if (hasAuthorization || needsForwardAuth || isRestored || directives.has('no-store')) return true;
-  return (
-    hasUnkeyedCookies(request, stored.names) ||
-    (!stored.isParticular && unkeyedNames(lines, stored).length > 0)
+  const { site, key, key16, variant } = stored.replica;
+  const isAlone = stored.isParticular || isRefusal(stored.status);
+  if (!isAlone && cluster) void written?.([{ site, key, key16, ...SOFT }]);
+  const variants = isAlone ? [variant] : (await index.load(key16)).map((replica) => replica.variant);
+  await Promise.all(
+    variants.filter((one) => one !== successor?.variant).map((one) => index.drop(key16, one)),
   );
 }

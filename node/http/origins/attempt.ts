@@ -59,6 +59,7 @@ function copyOf(request: OriginRequest, settings: Settings, origins: readonly st
     isGrpc: request.isGrpc,
     isDispensable: request.isDispensable,
     fills: request.fills,
+    isPassed: request.isPassed,
     signal: request.signal,
     signIn: request.signIn,
     network: request.network,

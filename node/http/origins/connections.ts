@@ -27,6 +27,7 @@ interface OriginPool {
   readonly pool: Http1Pool;
   readonly grpc: GrpcSessions;
   readonly queue: FairQueue;
+  readonly passes: FairQueue;
 }
 
 /** Sends requests over persistent connections. The only retry is that of `Http1Pool`. */
@@ -34,20 +35,26 @@ export class ServerConnections {
   readonly #options: OriginOptions;
   readonly #deps: Deps;
   readonly #pools = new BoundedMap<string, OriginPool>(POOLS_MAX);
-  readonly #limits: Readonly<Record<'connections' | 'queue' | 'wait' | 'bound', Limit>>;
+  readonly #limits: Readonly<Record<'connections' | 'passes' | 'queue' | 'wait' | 'bound', Limit>>;
   #shared = UNSHARED;
 
   constructor(options: OriginOptions, deps: Deps) {
     this.#options = options;
     this.#deps = deps;
-    const busiest = (use: 'active' | 'waiting') => () =>
-      highest(this.#pools.values(), ({ queue }) => queue[use]);
+    const busiest = (use: (pool: OriginPool) => number) => () => highest(this.#pools.values(), use);
     this.#limits = {
       connections: declareLimit(deps.metrics, 'origin.connections', {
         max: options.connections,
-        used: busiest('active'),
+        used: busiest(({ queue }) => queue.active),
       }),
-      queue: declareLimit(deps.metrics, 'origin.queue', { max: options.queue, used: busiest('waiting') }),
+      passes: declareLimit(deps.metrics, 'origin.passes', {
+        max: options.passConnections || options.connections,
+        used: busiest(({ passes }) => passes.active),
+      }),
+      queue: declareLimit(deps.metrics, 'origin.queue', {
+        max: options.queue,
+        used: busiest(({ queue, passes }) => Math.max(queue.waiting, passes.waiting)),
+      }),
       wait: declareLimit(deps.metrics, 'origin.wait', { max: options.responseTimeoutMs }),
       bound: declareLimit(deps.metrics, 'origin.bound', {
         max: Math.ceil(options.connections / 2),
@@ -59,15 +66,22 @@ export class ServerConnections {
   /** Counts the requests to each server together with those of other threads from now on. */
   share(counts: SharedCounts): void {
     this.#shared = counts;
-    for (const [key, { queue }] of this.#pools) counts.add(key, queue.active);
+    for (const [key, { queue, passes }] of this.#pools) {
+      counts.add(key, queue.active);
+      counts.add(`${key} passes`, passes.active);
+    }
   }
 
   readonly fetch: Send = async (request) => {
     const pool = this.#poolOf(request.server);
     if (request.isGrpc) return this.#attempt(pool, request);
-    const claim = this.#claim(pool.queue, request);
+    const claim = this.#claim(this.#hasOwnLimit(request) ? pool.passes : pool.queue, request);
     return this.#occupy(pool, request, claim instanceof Promise ? await claim : claim);
   };
+
+  #hasOwnLimit({ isPassed }: OriginRequest): boolean {
+    return isPassed === true && this.#options.passConnections > 0;
+  }
 
   /** Sends a request, and releases its claim when the connection is free again. */
   #occupy(pool: OriginPool, request: Attempt, { release }: SlotClaim): Promise<OriginResponse> {
@@ -99,15 +113,13 @@ export class ServerConnections {
     return (queue.hasSlotFor(network) && queue.claim(network, ignore)) || this.#wait(queue, request);
   }
 
-  async #wait(
-    queue: FairQueue,
-    { network = OWN_NETWORK, signal, queued }: OriginRequest,
-  ): Promise<SlotClaim> {
+  async #wait(queue: FairQueue, request: OriginRequest): Promise<SlotClaim> {
+    const { network = OWN_NETWORK, signal, queued } = request;
     const { promise: granted, resolve, reject } = Promise.withResolvers<void>();
     const claim = queue.claim(network, resolve);
     if (!claim) throw busy(this.#limits.queue);
-    const { connections, wait } = this.#limits;
-    connections.reject();
+    const { connections, passes, wait } = this.#limits;
+    (this.#hasOwnLimit(request) ? passes : connections).reject();
     const queuedAt = this.#deps.clock.monotonic();
     const cancelDeadline = this.#deps.clock.after(wait.max, () => reject(busy(wait)));
     const leave = () => reject(new PresageError('CANCELLED'));
@@ -205,13 +217,16 @@ export class ServerConnections {
     const known = this.#pools.get(key);
     if (known) return known;
     const dialer = new OriginDialer(server, this.#options.connectTimeoutMs);
+    const queueOf = (name: string, slots: number) =>
+      new FairQueue(slots, this.#options.queue, {
+        add: (change) => this.#shared.add(name, change),
+        elsewhere: () => this.#shared.elsewhere(name),
+      });
     const created: OriginPool = {
       pool: new Http1Pool(dialer, this.#options, this.#deps.clock, this.#limits.bound),
       grpc: new GrpcSessions(dialer, this.#options),
-      queue: new FairQueue(this.#options.connections, this.#options.queue, {
-        add: (slots) => this.#shared.add(key, slots),
-        elsewhere: () => this.#shared.elsewhere(key),
-      }),
+      queue: queueOf(key, this.#options.connections),
+      passes: queueOf(`${key} passes`, this.#options.passConnections),
     };
     for (const [, { pool }] of this.#pools.set(key, created)) pool.close();
     return created;

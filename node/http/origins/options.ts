@@ -3,6 +3,8 @@ import type { Lifetimes } from './http1/pool.ts';
 export interface OriginOptions extends Lifetimes {
   /** Maximum number of concurrent requests per origin, without tunnels, event streams and gRPC calls. */
   readonly connections: number;
+  /** The same for passed requests, which may be long polls. With 0, they count among `connections`. */
+  readonly passConnections: number;
   /** Maximum number of queued requests per origin. Further requests throw `ORIGIN_BUSY`. */
   readonly queue: number;
   /** Maximum time for DNS, TCP and TLS together, real ms. */
@@ -17,6 +19,7 @@ export interface OriginOptions extends Lifetimes {
 
 export const ORIGIN_DEFAULTS: OriginOptions = {
   connections: 256,
+  passConnections: 0,
   queue: 4096,
   connectTimeoutMs: 5_000,
   responseTimeoutMs: 15_000,

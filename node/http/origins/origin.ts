@@ -32,6 +32,8 @@ export interface OriginRequest {
   readonly isDispensable?: boolean | undefined;
   /** Set if the response is meant for the store. The caller checks the version of a slice. */
   readonly fills?: 'resource' | 'slice' | undefined;
+  /** Whether a client's request is passed on; see `OriginOptions.passConnections`. */
+  readonly isPassed?: boolean | undefined;
   readonly signal?: Signal | undefined;
   /** Set if the request must use a connection that belongs to its client. */
   readonly signIn?: SignIn | undefined;

@@ -7,7 +7,7 @@ import { PartBudgets } from '../../../protocol/replication/part-budgets.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import type { CountedRequest, Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { Lookup, reuseOf } from '../cache/lookup.ts';
+import { Lookup } from '../cache/lookup.ts';
 import type { Content } from '../cache/reply.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
@@ -171,7 +171,7 @@ export class Dependencies {
     const replicas = await deps.index.load(key16);
     if (replicas.length === 0) return this.#order(resolved, [key], [...fields, ...accept]);
     const held = this.#lookup.select(resolved, outgoing.lines, replicas);
-    if (held && reuseOf(held, outgoing, deps.demand.now()) === 'fresh')
+    if (held?.validity === 'valid' && held.stored.fresh(deps.demand.now()))
       return this.fetched(resolved, held.stored.replica);
     // The replicator skips a stored resource, even if it has expired or is in the other format.
     if (!prefetchesFromOrigin(site) || this.#fills.cacheability.isFutile(resolved)) return;

@@ -16,14 +16,13 @@ import type { Requester } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Lookup, Selected } from '../cache/lookup.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
-import type { FillRequest, Pace, Uncacheable, UpstreamRequest } from '../fills/fill.ts';
+import type { FillRequest, Pace, SharedRequest, Uncacheable } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
 import { backgroundRequest, commonFields } from '../fills/requests.ts';
 import { SliceReader } from '../fills/slices/slice-reader.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
-import { whyNotStored } from '../semantics/cache-policy.ts';
 import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
 import { hasUnkeyedCoding, varyNames } from '../semantics/vary.ts';
 import type { UsualScheme } from './usual-scheme.ts';
@@ -207,7 +206,7 @@ export class ListedFiles {
     // Many servers refuse HEAD alone, or leave out fields.
     if (status === 404 || status === 410) return { status, size: 0, failure: failureOf(status, 'status') };
     if (status !== 200) return { status };
-    const why = whyNotStored(request, this.#context.cachePolicyOf(request.resolved, response, receivedAt));
+    const why = this.#context.cachePolicyOf(request.resolved, response, receivedAt).refusal;
     return {
       status,
       size: length,
@@ -247,7 +246,7 @@ export class ListedFiles {
     return fillFor('release', { ...this.#requestFor(file), requester }, details);
   }
 
-  #requestFor({ site, key, isHttps, accept, acceptEncoding }: FileOfSite): UpstreamRequest {
+  #requestFor({ site, key, isHttps, accept, acceptEncoding }: FileOfSite): SharedRequest {
     const isForBrowsers = accept === undefined && acceptEncoding === undefined;
     const repeated = isForBrowsers ? this.#context.repeated.fieldsFor(site, key) : [];
     const fields = new Map([...repeated, ...commonFields(isHttps)]);

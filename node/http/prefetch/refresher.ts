@@ -24,6 +24,7 @@ import { Calendar } from './calendar.ts';
 //
 // - A response is refreshed only if another request is expected within its lifetime.
 // - Only variants that a background request can select are refreshed, so none that depend on a cookie.
+// - A response that only clients with sessions have read expires. Otherwise they might get the page for guests for ever.
 // - An error never replaces the stored response, and further hits do not repeat a failed refresh.
 // - If the parent does not respond in time, the PoP asks the origin itself.
 
@@ -221,6 +222,7 @@ export class Refresher {
     if (
       freshMs < FRESH_MIN_MS ||
       stored.setsCookie ||
+      stored.readers === 'members' ||
       isRefusal(stored.status) ||
       !isSelectable(stored.replica.variant)
     )

@@ -8,7 +8,7 @@ import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Lookup } from '../cache/lookup.ts';
-import type { UpstreamRequest } from '../fills/fill.ts';
+import type { SharedRequest } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
 import {
@@ -135,7 +135,7 @@ export class ReplicaFills {
     site: Site,
     { key, variant }: SlicedFile,
     how: Occasion,
-  ): Promise<UpstreamRequest | undefined> {
+  ): Promise<SharedRequest | undefined> {
     const key16 = key16Of(key, site.secret);
     const head = (await this.#context.deps.index.load(key16)).find((held) => held.variant === variant);
     return repeatedRequest(this.#context, site, head ?? { key, key16, variant }, how);

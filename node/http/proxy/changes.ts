@@ -82,7 +82,10 @@ export function changesOf(resolver: Resolver, requested: ResolvedRequest, respon
   if (method === 'COPY' || method === 'MOVE')
     written(resourceAt(resolver, escapeBytes(request.lines('destination')[0] ?? ''), resolved));
   for (const name of ['location', 'content-location'])
-    add(resourceAt(resolver, firstOf(headers, name), resolved), named);
+    add(resourceAt(resolver, firstOf(headers, name), resolved), {
+      ...named,
+      isOnlyNamed: name === 'location' && !named.isCreated,
+    });
   return [...changes.values()];
 }
 

@@ -76,6 +76,7 @@ export function originRequest(
     path: ruled.path,
     headers: ruled.headers,
     method: request.method,
+    isPassed: true,
     network: permit.network,
     signal: permit.signal,
     signIn: exchange.signIn,

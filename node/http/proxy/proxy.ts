@@ -1,7 +1,8 @@
 import { PassThrough } from 'node:stream';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
-import type { Key16 } from '../../../protocol/core/ids.ts';
 import { exceeds } from '../../../protocol/core/ports/metrics.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
 import type { Change } from '../../../protocol/purge/invalidation/writes.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolver } from '../admission/resolver.ts';
@@ -24,8 +25,8 @@ const WAITING_MAX = 4 * 1024 * 1024;
 
 /** The fills, as far as a proxied request affects them. */
 export interface AffectedFills {
-  /** Keeps the fills of a changed resource from storing their responses. */
-  invalidate(key16: Key16): void;
+  /** Keeps the fills of a changed resource from storing their responses, and ends its marker. */
+  invalidate(site: Site, name: Pick<Replica, 'key' | 'key16'>): void;
   /** Stores the response to a POST for later GET requests. */
   storePosted(exchange: Exchange, fetched: Fetched): void;
 }
@@ -88,27 +89,51 @@ export class OriginProxy {
   /** After a successful unsafe request, drops all variants of what it has changed, and of equivalent URLs. */
   #invalidate(exchange: Exchange, response: OriginResponse): Promise<void> | undefined {
     const changes = changesOf(this.#resolver, exchange, response);
-    return changes.length > 0 ? this.#drop(changes) : undefined;
+    return changes.length > 0 ? this.#drop(exchange.resolved.site, changes) : undefined;
   }
 
-  async #drop(changes: readonly Change[]): Promise<void> {
+  async #drop(site: Site, changes: readonly Change[]): Promise<void> {
     const { deps, equivalentUrls } = this.#context;
     const purged = deps.written?.(changes);
-    const keys = new Set(
-      changes.flatMap((one) => [one, ...equivalentUrls.of(one.key, one.key16)]).map(({ key16 }) => key16),
-    );
-    for (const key16 of keys) this.#fills.invalidate(key16);
-    for (const key16 of keys) {
+    const all = changes.flatMap((one) => [
+      one,
+      ...equivalentUrls.of(one.key, one.key16).map(({ key16 }) => ({ ...one, key16 })),
+    ]);
+    for (const change of all) this.#fills.invalidate(site, change);
+    for (const { key16, isOnlyNamed } of all) {
       const replicas = [...(await deps.index.load(key16))];
-      for (const { variant } of replicas) await deps.index.drop(key16, variant);
+      for (const replica of replicas)
+        if (!isOnlyNamed || !(await this.#expire(replica))) await deps.index.drop(key16, replica.variant);
       if (replicas.length > 0) await deps.leaseIssuer?.invalidate(key16);
     }
     await purged;
   }
 
+  /**
+   * Keeps a response with a strong ETag, but dates it back so far that it must be revalidated. Returns whether it did. A form
+   * that redirects to a download would otherwise cost the whole file each time.
+   */
+  async #expire(replica: Replica): Promise<boolean> {
+    const { index, demand } = this.#context.deps;
+    const { key, key16, site, configHash, headers, requestedAt } = replica;
+    const { isUnconfirmed, lifetimeMs } = this.#context.stored(replica);
+    if (
+      !firstOf(headers, 'etag')?.startsWith('"') ||
+      isUnconfirmed ||
+      !index.isTrusted(replica) ||
+      index.isSetAside(replica)
+    )
+      return false;
+    if (lifetimeMs >= demand.now()) return false;
+    return (
+      (await index.refresh(index.begin(key, key16, site, configHash), replica, [], requestedAt, 0)) !==
+      undefined
+    );
+  }
+
   /** Whether later GET requests may reuse the response to a POST (RFC 9110 §9.3.3). */
-  #isForGet({ request, resolved, action, signIn }: Exchange, response: OriginResponse): boolean {
-    if (request.method !== 'POST' || response.status !== 200 || signIn) return false;
+  #isForGet({ request, resolved, action }: Exchange, response: OriginResponse): boolean {
+    if (request.method !== 'POST' || response.status !== 200 || request.lane === 'personal') return false;
     // A POST keeps all its cookies, so its response is not the one that the rules would fetch.
     if (action || resolved.effectiveRules.configHash !== '') return false;
     const target = resourceAt(

@@ -17,9 +17,13 @@ export async function forwardRead(
   source: Omit<Source, 'kind'>,
   held?: StoredResponse,
 ): Promise<Reply> {
+  const { request } = exchange;
+  const isPersonal = request.lane === 'personal';
+  if (isPersonal && request.mustRestore) request.restore();
   const fetched = await askOrigin(context, exchange, originRequest(context, exchange, false));
-  if (exchange.request.method === 'GET') return passRange(context, exchange, fetched, source);
-  if (held) await freshenByHead(context, exchange, held, fetched);
+  if (request.method === 'GET') return passRange(context, exchange, fetched, source);
+  if (held && !isPersonal && !request.directives.has('no-store'))
+    await freshenByHead(context, exchange, held, fetched);
   return passedReply(context, exchange, fetched.response, source);
 }
 
@@ -65,5 +69,5 @@ async function freshenByHead(
     await context.deps.index.drop(replica.key16, replica.variant);
     return;
   }
-  await freshen(context, request, resolved, stored, fetched);
+  await freshen(context, resolved, stored, fetched);
 }

@@ -32,6 +32,7 @@ export interface RequestLogRow {
   readonly clientHeaders: string;
   /** Set only for a response that is not reusable. */
   readonly isIdentified: boolean;
+  readonly mayBeMember: boolean;
   readonly kind: CacheResult;
   readonly rule: string | undefined;
   readonly variant: string | undefined;
@@ -125,6 +126,7 @@ export class RequestLog {
       negotiation: request.negotiation,
       clientHeaders: request.clientHeaders,
       isIdentified: !isReusable && request.isIdentified,
+      mayBeMember: request.mayBeMember,
       kind,
       rule,
       variant: stored?.replica.variant,
@@ -204,6 +206,7 @@ export class RequestLogReplay {
       negotiation,
       clientHeaders,
       isIdentified,
+      mayBeMember,
       head = ANY_HEAD,
     } = row;
     const { kind, rule, status, size, isReusable, waitMs, weight, count } = row;
@@ -228,6 +231,7 @@ export class RequestLogReplay {
       negotiation,
       clientHeaders,
       isIdentified,
+      mayBeMember,
     };
     const stored = kind === 'hit' && weight > 0 ? this.#use(resolved, row) : undefined;
     const source = { kind, stored, isReusable };

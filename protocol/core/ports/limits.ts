@@ -132,6 +132,11 @@ export const LIMITS = {
     '64',
     'Open responses of one client network at one parent. Further misses go to the next parent or the origin.',
   ),
+  'origin.passes': limit(
+    'count',
+    '`http.passConnections`',
+    'Like `origin.connections`, for requests that are passed on, such as those of signed-in users.',
+  ),
   'origin.connections': limit(
     'count',
     '`http.originConnections`',

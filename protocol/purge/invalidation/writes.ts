@@ -21,6 +21,8 @@ export interface Change {
   readonly isReplaced: boolean;
   /** Whether the origin has answered that the resource is new. */
   readonly isCreated: boolean;
+  /** Whether only `Location` names it, so that it has probably not changed. */
+  readonly isOnlyNamed?: boolean;
   /** Whether its URL names the hash of its content. */
   readonly namesHash: boolean;
   /** Whether it is the target of a POST, as a page is for its own forms. */

@@ -122,7 +122,9 @@ export const storedTargets: readonly Target[] = [
         'a',
         {
           names: ['accept'],
-          withheld: [{ variant: '', isShareable: true, length: 9, fingerprint: '200' }],
+          withheld: [
+            { variant: '', isShareable: true, length: 9, fingerprint: '200', cookies: ['a'], fresh: [1, 2] },
+          ],
           isMatched: true,
           pausedUntil: START,
         },

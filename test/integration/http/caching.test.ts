@@ -381,12 +381,12 @@ describe('Origin requests', () => {
       'x-original-url': '/admin',
       forwarded: 'for=1.2.3.4',
       'if-none-match': '"zzz"',
-      'x-real': 'kept',
+      'x-request-id': 'kept',
     };
     expect((await get('/a?presage-signature=s', headers)).status).toBe(200);
     const [seen] = origin.seen;
     expect(seen?.url).toBe('/a');
-    expect(seen?.headers).toMatchObject({ 'x-forwarded-host': `127.0.0.1:${under.port}`, 'x-real': 'kept' });
+    expect(seen?.headers).toMatchObject({ 'x-forwarded-host': `127.0.0.1:${under.port}`, 'x-request-id': 'kept' });
     for (const name of ['x-original-url', 'forwarded', 'if-none-match'])
       expect(seen?.headers).not.toHaveProperty(name);
   });

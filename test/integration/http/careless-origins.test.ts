@@ -39,13 +39,13 @@ describe.each([
     },
   );
 
-  it.each(['authorization', 'x-key'])('only for a client with %s stays for outages', async (name) => {
+  it.each([['authorization', 'down'], ['x-key', 'first']])('for a client with %s leaves "%s" for outages', async (name, left) => {
     await store(sends(200, { 'cache-control': 'max-age=10' }));
     origin.handler = withdrawn;
     under.demand.push(20_000);
     expect(await text({ [name]: 'Bearer a' })).toBe('second');
     origin.handler = sends(503, {}, 'down');
-    expect(await text()).toBe('first');
+    expect(await text()).toBe(left);
   });
 });
 

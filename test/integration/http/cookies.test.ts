@@ -5,7 +5,7 @@ import { type Handler, startOrigin } from './origin.ts';
 
 const STATIC = { 'cache-control': 's-maxage=31536000' };
 const STRIP = 'stripCookies = true';
-const VISITOR = { cookie: '_ga=1' };
+const VISITOR = { cookie: 'theme=1' };
 const SIGNED_IN = { cookie: 'session=valid' };
 
 async function begin(handler: Handler, toml = '', setting: Partial<EdgeSetting> = {}) {
@@ -173,7 +173,7 @@ describe('A page behind a login check', () => {
     const cookies = ['plugin=a', 'plugin=b', '_ga=1', 'plugin=c', '_ga=2', 'plugin=d', '_ga=3'];
     for (const cookie of cookies)
       expect(await get({ cookie })).toBe(cookie.startsWith('_') ? 'everyone' : cookie);
-    expect(senders()).toEqual(cookies.slice(0, -1).with(4, 'none'));
+    expect(senders()).toEqual(cookies.filter((cookie) => !/_ga=[23]/.test(cookie)));
   });
 });
 
@@ -209,13 +209,13 @@ describe('A public response for clients with cookies', () => {
   it.each([
     ['at once', open],
     ['in chunks', chunked],
-  ])('costs a crowd two requests, and one after it has expired, if it arrives %s', async (_, handler) => {
+  ])('costs a crowd two requests in each lifetime if it arrives %s', async (_, handler) => {
     const { get, under, senders } = await begin(handler, '', { options: { collapseTimeoutMs: 60_000 } });
-    const crowd = () => Promise.all(Array.from({ length: 12 }, () => get({ cookie: '_ga=1' })));
+    const crowd = () => Promise.all(Array.from({ length: 12 }, () => get(VISITOR)));
     await crowd();
     under.demand.push(4e10);
     expect(new Set(await crowd())).toEqual(new Set(['open']));
-    expect(senders()).toEqual(['_ga=1', 'none', 'none']);
+    expect(senders()).toEqual(['theme=1', 'none', 'theme=1', 'none']);
   });
 
   it.each([
@@ -224,7 +224,7 @@ describe('A public response for clients with cookies', () => {
     [STRIP, 1],
   ])('with "%s" costs %i fetches, whatever similar files did', async (toml, fetches) => {
     const { get, origin } = await begin(open, toml);
-    for (let id = 0; id < 30; id++) await get({ cookie: `_ga=${id}` }, `/media/${id % 10}.png`);
+    for (let id = 0; id < 30; id++) await get({ cookie: `theme=${id}` }, `/media/${id % 10}.png`);
     expect(origin.seen).toHaveLength(10 * fetches);
   });
 
@@ -332,7 +332,7 @@ describe('stripCookies', () => {
     origin.handler = open;
     origin.seen.length = 0;
     for (const id of '55111') await get(VISITOR, `/${id}.ts`);
-    expect(senders()).toEqual(['none', '_ga=1', 'none']);
+    expect(senders()).toEqual(['none', 'theme=1', 'none']);
   });
 
   it('does not spend a signed link', async () => {

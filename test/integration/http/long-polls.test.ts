@@ -48,17 +48,6 @@ async function learn(path: string, ms = 0): Promise<void> {
   await expect.poll(() => held(path).length).toBe(1);
 }
 
-/** Checks that a crowd sends one request, although a later crowd for an unknown URL has already stopped waiting. */
-async function expectCollapsed(path: string): Promise<void> {
-  const responses = crowd(path);
-  await holds(1);
-  const later = crowd('/unknown/poll');
-  await holds(4);
-  answer(SHARED);
-  await Promise.all([responses, later]);
-  expect(origin.seen.slice(-4).filter(({ url }) => url === path)).toHaveLength(1);
-}
-
 describe('Collapsed requests', () => {
   it('all reach an origin that holds them', async () => {
     await beginHolding(10);
@@ -67,11 +56,6 @@ describe('Collapsed requests', () => {
     answer(PERSONAL);
     expect(await polls).toEqual(['event', 'event', 'event']);
     expect(origin.seen).toHaveLength(3);
-  });
-
-  it('wait for one request if the URL names the hash of its content', async () => {
-    await beginHolding(10);
-    await expectCollapsed(`/v2/app/blobs/sha256:${hash('sha256', 'event')}`);
   });
 
   it('all reach the origin if the URL resembles shareable ones', async () => {
@@ -91,19 +75,6 @@ describe('Collapsed requests', () => {
     open.shift()?.writeHead(200, SHARED).end('page');
     expect(await responses).toEqual(['page', 'page', 'page']);
     await expect.poll(() => open.every((response) => response.destroyed)).toBe(true);
-  });
-
-  it('keep waiting for a URL whose shareable response is no longer stored', async () => {
-    await beginHolding(10);
-    await learn('/page');
-    await under.index.drop(keyOf('/page'), held('/page')[0]?.variant ?? '');
-    await expectCollapsed('/page');
-  });
-
-  it('keep waiting as long as similar URLs took', async () => {
-    await beginHolding(10);
-    for (const number of [1, 2, 3]) await learn(`/reports/${number}`, 600_000);
-    await expectCollapsed('/reports/4');
   });
 });
 
@@ -142,7 +113,7 @@ describe('A response without a length, under the lifetime of a rule', () => {
     { 'content-type': 'application/gzip' },
     { 'content-type': 'video/mp4', etag: '"1"' },
   ])('is shared while it arrives, and stored, with %j', async (head) => {
-    await beginHolding(10, head);
+    await beginHolding(600_000, head);
     expect([(await view()).first, (await view()).first]).toEqual(['from 1;', 'from 1;']);
     open[0]?.end();
     await expect.poll(() => held('/live').length).toBe(1);

@@ -1,13 +1,18 @@
-import { expect, it, onTestFinished } from 'vitest';
-import { startEdge } from '../../support/edge-under-test.ts';
+import type { ServerResponse } from 'node:http';
+import { expect, expectTypeOf, it, onTestFinished } from 'vitest';
+import type { LeavingRequest } from '../../../node/http/cache/cluster.ts';
+import type { AnonymousRequest, PersonalRequest, SharedRequest } from '../../../node/http/fills/fill.ts';
+import { isParticular } from '../../../protocol/core/replica.ts';
+import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
 import { siteOf } from './checks/crowd.ts';
 import { type Handler, startOrigin } from './origin.ts';
 
 const TOKEN = { authorization: 'Bearer alice' };
 
-async function begin(handler: Handler, toml = '') {
+async function begin(handler: Handler, toml = '', setting: Partial<EdgeSetting> = {}) {
   const origin = await startOrigin(handler);
   const under = await startEdge({
+    ...setting,
     origin: origin.url,
     site: siteOf(`spotChecks = false\n${toml}`, origin.url),
   });
@@ -117,4 +122,111 @@ it.each([403, 503])('does not serve an expired signed link in place of a %i', as
   under.demand.push(61_000);
   origin.handler = (_, response) => void response.writeHead(status).end();
   expect((await get({ 'cache-control': 'max-stale' }, '/file?token=1')).status).toBe(status);
+});
+
+it('has a type for personal requests that no fill and no parent takes', () => {
+  expectTypeOf<PersonalRequest>().not.toExtend<SharedRequest>();
+  expectTypeOf<SharedRequest>().not.toExtend<LeavingRequest>();
+  expectTypeOf<AnonymousRequest>().toExtend<LeavingRequest>();
+});
+
+const frontPage =
+  (control: string): Handler =>
+  ({ headers }, response) => {
+    const isMember = headers.cookie?.includes('session');
+    response
+      .writeHead(200, { 'cache-control': isMember ? 'private' : control })
+      .end(isMember ? 'yours' : 'sign in');
+  };
+
+it.each(['max-age=60', 'max-age=60, stale-while-revalidate=9999'])(
+  "gives members their page once a guest's has expired: %s",
+  async (control) => {
+    const { get, under } = await begin(frontPage(control));
+    await get();
+    under.demand.push(61_000);
+    await expect.poll(async () => (await get({ cookie: 'session=1' })).text).toBe('yours');
+  },
+);
+
+it.each([
+  ['for another cookie', { cookie: 'theme=1; session=1' }, 0, 'GET'],
+  ['after its response has expired', { cookie: 'theme=1' }, 61_000, 'GET'],
+  ['after a write', { cookie: 'theme=1' }, 0, 'PUT'],
+])('does not use a marker %s', async (_, headers, ms, method) => {
+  const { get, under, origin } = await begin(frontPage('max-age=60'));
+  await get({ cookie: 'theme=1' });
+  if (method === 'PUT') await (await fetch(`${under.url}/page`, { method })).text();
+  under.demand.push(ms);
+  origin.seen.length = 0;
+  await get(headers);
+  expect(origin.seen).toMatchObject([{ headers }]);
+});
+
+it("tries at most three of a client's requests without cookies at a time", async () => {
+  const { get, origin } = await begin(frontPage('max-age=60'));
+  const page = () => Promise.all([...'12345678'].map((part) => get({ cookie: 'theme=1' }, `/${part}.png`)));
+  await page();
+  const held: ServerResponse[] = [];
+  origin.handler = (_, response) => {
+    if (held.push(response) === 8)
+      for (const one of held) one.writeHead(200, { 'cache-control': 'max-age=60' }).end('sign in');
+  };
+  await page();
+  expect(origin.seen.filter(({ headers }) => !headers.cookie)).toHaveLength(3);
+});
+
+it.each([
+  ['a parameter that the key lacks', 'key.query = []', { cookie: '_ga=1' }],
+  ['such a parameter and a token', 'key.query = []', TOKEN],
+  ['an address that a fill would omit', 'key.cookies = []\nclientAddress = "passed"', { cookie: '_ga=1' }],
+  ['a cookie without a name', '', { cookie: '_ga=1; secret' }],
+  ['a token and a cookie', '', { cookie: '_ga=1', ...TOKEN }],
+])('does not share the response to a pass with %s', async (_, toml, headers) => {
+  const { get, under } = await begin(frontPage('public, max-age=60'), toml);
+  await get(headers, '/page?user=alice');
+  expect([...under.index.replicas.values()].flat().filter(({ variant }) => !isParticular(variant))).toEqual(
+    [],
+  );
+});
+
+it('has connections for fills and further members while members wait in a long poll', async () => {
+  const held: ServerResponse[] = [];
+  const { get } = await begin(
+    ({ url }, response) => void (url === '/poll' ? held.push(response) : response.end()),
+    '',
+    {
+      originOptions: { connections: 4, passConnections: 64 },
+    },
+  );
+  const polls = Array.from({ length: 10 }, () => get(TOKEN, '/poll'));
+  await expect.poll(() => held.length).toBe(10);
+  expect([(await get()).status, (await get({ cookie: 'session=1' })).status]).toEqual([200, 200]);
+  for (const response of held) response.end();
+  await Promise.all(polls);
+});
+
+it('revalidates the file to which a form redirects', async () => {
+  const { get, under, origin } = await begin(({ method, headers }, response) => {
+    if (method === 'POST') response.writeHead(303, { location: '/page' }).end();
+    else
+      response
+        .writeHead(headers['if-none-match'] ? 304 : 200, { etag: '"a"', 'cache-control': 'max-age=999' })
+        .end('file');
+  });
+  await get();
+  for (const _ of [1, 2]) {
+    expect(await (await fetch(`${under.url}/form`, { method: 'POST' })).text()).toBe('file');
+    expect(origin.seen.at(-1)?.headers['if-none-match']).toBe('"a"');
+  }
+});
+
+it('gives its own 502 all responseHeaders except those for caches', async () => {
+  const toml = 'responseHeaders = { X-Frame-Options = "DENY", Cache-Control = "max-age=600" }';
+  const { status, headers } = await (await begin(({ socket }) => void socket.destroy(), toml)).get();
+  expect([status, headers.get('x-frame-options'), headers.get('cache-control')]).toEqual([
+    502,
+    'DENY',
+    'no-store',
+  ]);
 });

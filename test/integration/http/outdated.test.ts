@@ -76,11 +76,12 @@ describe('A page that is served while it is revalidated', () => {
     await expect.poll(() => textOf(headers())).toBe('gone');
   });
 
-  it('is renewed without the unknown headers of its client', async () => {
+  it('is not served to a client whose unknown headers could never renew it', async () => {
     await expire();
     origin.handler = ({ headers }, response) =>
       void response.writeHead(200, FIELDS).end(headers['x-key'] ?? 'new');
-    await expect.poll(() => textOf({ 'x-key': `${id++}` })).toBe('new');
+    expect(await textOf({ 'x-key': 'own' })).toBe('own');
+ await expect.poll(() => textOf()).toBe('new');
   });
 
   it('stays with its client if the origin no longer names a header in Vary', async () => {

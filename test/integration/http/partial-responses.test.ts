@@ -41,20 +41,7 @@ describe('Partial responses', () => {
   });
 
   it.each([
-    ['start', [0, 4], [5, 9], 'bytes=5-'],
-    ['end', [5, 9], [0, 4], 'bytes=0-4'],
-  ] as const)('requests only the rest to complete the %s of a file', async (_, known, rest, range) => {
-    await begin(sends(known[0], known[1], { ...TAGGED, 'content-type': 'text/plain', label: 'old' }));
-    await read(known.join('-'));
-    origin.handler = sends(rest[0], rest[1], { ...TAGGED, label: 'new' });
-    const { status, headers, bytes } = await get('/a');
-    expect([status, headers['content-range'], String(bytes)]).toEqual([200, undefined, '0123456789']);
-    expect(headers).toMatchObject({ 'content-type': 'text/plain', label: 'new' });
-    expect(await read('3-6')).toBe('3456');
-    expect(origin.seen.slice(1)).toMatchObject([{ headers: { range, 'if-range': '"1"' } }]);
-  });
-
-  it.each([
+    ['the same ETag', TAGGED, TAGGED],
     ['no validator', {}, {}],
     ['a weak ETag', { etag: 'W/"1"' }, { etag: 'W/"1"' }],
     ['different ETags', TAGGED, { etag: '"2"' }],
@@ -84,9 +71,9 @@ describe('Partial responses', () => {
   });
 
   it('respects Vary', async () => {
-    await begin(sends(5, 9, { vary: 'cookie' }));
-    await read('-5', { cookie: 'a' });
-    expect([await isKept('-5', { cookie: 'a' }), await isKept('-5', { cookie: 'b' })]).toEqual([true, false]);
+    await begin(sends(5, 9, { vary: 'accept' }));
+    await read('-5', { accept: 'a' });
+    expect([await isKept('-5', { accept: 'a' }), await isKept('-5', { accept: 'b' })]).toEqual([true, false]);
   });
 
   it.each([

@@ -37,7 +37,7 @@ describe('A request for a URL that is known to be uncacheable', () => {
       response.writeHead(200, FRESH).end('past');
     };
     expect(String((await get('/a')).bytes)).toBe('past');
-    await expect.poll(() => under.metrics.counts.get('edge_not_stored_total CONTENT_FENCED')).toBe(1);
+    await under.edge.fills.written();
     expect(held('/a')).toEqual([]);
   });
 });

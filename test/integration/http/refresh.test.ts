@@ -81,7 +81,7 @@ describe('Refresh before expiry', () => {
   it('requests the stored variant, without the cookies of a client', async () => {
     const negotiated = { 'accept-language': 'de', 'accept-encoding': 'identity' };
     const vary = 'accept-language, accept-encoding, accept';
-    const { origin, clock, counted } = await start({}, { vary }, { ...negotiated, cookie: 'a=b' });
+    const { origin, clock, counted } = await start({}, { vary }, { ...negotiated, cookie: '_ga=1' });
     await clock.advance(DUE_MS);
     await counted('unchanged');
     const { cookie, accept, ...sent } = origin.seen.at(-1)?.headers ?? {};
@@ -91,6 +91,7 @@ describe('Refresh before expiry', () => {
 
   it.each([
     ['is not expected again', { isExpectedWithin: () => false }, {}, {}],
+    ['only clients with sessions have read', {}, {}, { cookie: 'a=b' }],
     ['varies by cookie', {}, { vary: 'accept, cookie' }, { cookie: 'a=b' }],
     ['was requested with an unknown header', {}, {}, { 'x-api-key': 'a' }],
     ['was requested with credentials', {}, {}, { authorization: 'Basic YTpi' }],

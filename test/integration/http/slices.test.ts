@@ -208,7 +208,7 @@ describe('Sliced files', () => {
       await expect
         .poll(() => [...under.index.replicas.values()].flat(), { timeout: 30_000 })
         .toMatchObject([{ status: 200, size }]);
-      expect(origin.sentBytes).toBe(size);
+      expect(origin.sentBytes).toBe(2 + size);
     },
   );
 

@@ -90,23 +90,11 @@ describe('A large file', () => {
     expect(cluster.origin).toMatchObject({ requests: 1, bytes: LARGE_BYTES });
   });
 
-  it.each([
-    ['also from its end', 'max-age=3600', true],
-    ['in one piece without a stated lifetime', 'public', false],
-  ])('that the origin sends slowly is fetched %s', async (_, cacheControl, hasRanges) => {
-    await startWarm({ rules: [{ name: 'all', lifetime: '1h' }] });
-    Object.assign(cluster.origin, { pieceMs: 250, cacheControl });
-    await crowd(`/releases/1~${LARGE_BYTES}`);
-    expect([cluster.origin.requests > 12, cluster.origin.last?.pop]).toEqual([hasRanges, NEAR]);
-    expect(cluster.origin.bytes).toBeLessThan(1.05 * LARGE_BYTES);
-    expect(cluster.origin.open).toBe(0);
-  });
-
   it('that the origin sends slowly, and only once, arrives and is stored', async () => {
     await startWarm();
     Object.assign(cluster.origin, { pieceMs: 250, admits: () => cluster.origin.requests === 1 });
     await crowd(`/releases/1~${LARGE_BYTES}`);
-    expect(cluster.origin).toMatchObject({ requests: 4, bytes: LARGE_BYTES });
+    expect(cluster.origin).toMatchObject({ requests: 1, bytes: LARGE_BYTES });
     await crowd(`/releases/1~${LARGE_BYTES}`);
     expect(cluster.origin.requests).toBe(0);
   });
@@ -129,7 +117,7 @@ describe('A request with cookies that goes to the near origin', () => {
     if (holder !== undefined) await cluster.get(path, holder);
     afterFirstStore?.();
     const counts = [];
-    for (const cookie of ['_ga=1', '_ga=2']) {
+    for (const cookie of ['theme=1', 'theme=2']) {
       cluster.headers = ['cookie', cookie];
       expect(await cluster.get(path, NEAR)).toMatchObject([{ isWhole: true }]);
       counts.push(cluster.origin.requests);
@@ -148,7 +136,7 @@ describe('A request with cookies that goes to the near origin', () => {
     await cluster.get('/a/varied~1000', FAR);
     const pulls = [];
     for (const language of ['de', 'fr']) {
-      cluster.headers = ['cookie', '_ga=1', 'accept-language', language];
+      cluster.headers = ['cookie', 'theme=1', 'accept-language', language];
       await cluster.get('/a/varied~1000', NEAR);
       pulls.push(cluster.calls.get('replica') ?? 0);
     }

@@ -55,7 +55,7 @@ describe('A parent', () => {
     ['a rule', { rules: [{ name: 'all', stripCookies: true }] }, [NEAR]],
   ])('carries a request once %s has removed its cookies', async (_, site, senders) => {
     await start(site);
-    cluster.headers = ['cookie', '_ga=1'];
+    cluster.headers = ['cookie', 'theme=1'];
     for (const pop of senders) {
       await cluster.get(`/a/new~${SIZE}`, FAR);
       expect(cluster.origin).toMatchObject({ requests: 1, last: { pop } });

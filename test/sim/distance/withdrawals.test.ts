@@ -6,7 +6,7 @@ const PATH = '/a/page~1000';
 let cluster: DistantCluster;
 afterEach(() => cluster.stop());
 
-it.each(['max-age=5'])('does not bring a withdrawn page with %s back from a peer', async (cacheControl) => {
+it.each(['max-age=5', 'max-age=5, stale-if-error=600'])('does not bring a withdrawn page with %s back from a peer', async (cacheControl) => {
   cluster = await DistantCluster.start({ shield: 'off' });
   Object.assign(cluster.origin, { cacheControl });
   await cluster.get(PATH, FAR, NEIGHBOR);
@@ -14,5 +14,5 @@ it.each(['max-age=5'])('does not bring a withdrawn page with %s back from a peer
   cluster.origin.admits = () => false;
   await cluster.get(PATH, FAR);
   Object.assign(cluster.origin, { admits: () => true, state: 'failing' });
-  expect(await cluster.get(PATH, FAR)).toMatchObject([{ isWhole: false }]);
+  expect(await cluster.get(PATH, FAR, NEIGHBOR)).toMatchObject([{ isWhole: false }, { isWhole: false }]);
 });

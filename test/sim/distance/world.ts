@@ -74,6 +74,8 @@ export class DistantCluster {
     cutOff: [] as number[],
     /** Whether a request is allowed. Others get 404. */
     admits: (_headers: ReadonlyMap<string, string>, _pop: number): boolean => true,
+    /** What goes wrong with a request: a late head, another status, or a long pause before the second piece. */
+    faultOf: (_pop: number): { delayMs?: number; status?: number; stallMs?: number } => ({}),
     requests: 0,
     bytes: 0,
     /** Responses that are neither read to their end nor closed. */
@@ -274,10 +276,11 @@ export class DistantCluster {
     const { origin } = this;
     const originMs = ORIGIN_MS[placeOf(pop)] ?? 0;
     const pause = (ms: number) => new Promise<void>((resolve) => void clock.after(ms, resolve));
-    async function* piecesOf(body: Buffer) {
+    async function* piecesOf(body: Buffer, stallMs?: number) {
       let window = origin.startsSlowly ? FIRST_WINDOW_BYTES : Number.POSITIVE_INFINITY;
       for (let at = 0; at < body.length; window *= 2) {
         const piece = body.subarray(at, at + Math.min(window, PIECE_BYTES));
+        if (at === PIECE_BYTES && stallMs) await pause(stallMs);
         if (at > 0) await pause(window <= 4 * PIECE_BYTES ? originMs - THINK_MS : origin.pieceMs);
         at += piece.length;
         origin.bytes += piece.length;
@@ -288,7 +291,9 @@ export class DistantCluster {
       const requestedAt = clock.now();
       origin.requests += 1;
       origin.last = { pop, headers };
-      await pause(origin.state === 'slow' ? 3_000 : originMs);
+      const fault = origin.faultOf(pop);
+      await pause(fault.delayMs ?? (origin.state === 'slow' ? 3_000 : originMs));
+      if (fault.status) return ownResponse(fault.status, [], '', clock.now());
       if (origin.state === 'down' || origin.cutOff.includes(pop))
         throw new PresageError('ORIGIN_UNREACHABLE');
       if (!origin.admits(new Map(headers), pop)) return ownResponse(404, [], '', clock.now());
@@ -302,7 +307,7 @@ export class DistantCluster {
       const [range] = parseRanges(new Map(headers).get('range') ?? '', whole.length) ?? [];
       const body = whole.subarray(range?.start, range?.end);
       origin.open += 1;
-      const stream = Readable.from(piecesOf(body), { objectMode: false }).once('close', () => {
+      const stream = Readable.from(piecesOf(body, fault.stallMs), { objectMode: false }).once('close', () => {
         origin.open -= 1;
       });
       return {

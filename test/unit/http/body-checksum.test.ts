@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { BodyChecksum } from '../../../node/http/fills/body-checksum.ts';
+import { BodyChecksum } from '../../../node/http/origins/body-checksum.ts';
 import { chunkHashOf } from '../../../protocol/core/ports/blobs.ts';
 import { Extent, type ExtentFile } from '../../../protocol/core/ports/extents.ts';
 

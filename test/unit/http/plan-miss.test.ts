@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { type MissedRequest, planMiss } from '../../../node/http/fills/plan-miss.ts';
 import type { UrlRecord } from '../../../node/http/fills/url-records.ts';
+import { type MissedRequest, planMiss } from '../../../node/http/misses/plan-miss.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 
@@ -9,28 +9,22 @@ const PLAIN: MissedRequest = {
   method: 'GET',
   range: 'none',
   isConditional: false,
-  hasAuthorization: false,
-  hasNoStore: false,
   unknownPart: '',
-  way: 'keyed',
+  isStripped: false,
   stale: undefined,
-  resemblesPersonal: false,
-  attempts: 0,
   needsOwn: false,
   hasAskedPeers: false,
 };
-const stale = { lifetimeMs: 1_000, showsEachChange: true };
-const stripped = { isPersonal: true };
-const compared = { ...stripped, expected: { length: 1, fingerprint: '' } };
+const stale = { showsEachChange: true };
 const [range, pastEnd, conditional] = [
   { range: 'some' },
   { range: 'past-end' },
   { isConditional: true },
 ] as const;
 
-function personal(agoMs: number, unknownPart = ''): UrlRecord {
-  const record = { notReusable: new BoundedMap<string, { at: number; until: number }>(1) };
-  record.notReusable.set(unknownPart, { at: NOW - agoMs, until: NOW - agoMs + 3_600_000 });
+function personal(agoMs: number, unknownPart = '', unlocks = true): UrlRecord {
+  const record = { notReusable: new BoundedMap<string, { at: number; until: number; unlocks: boolean }>(1) };
+  record.notReusable.set(unknownPart, { at: NOW - agoMs, until: NOW - agoMs + 3_600_000, unlocks });
   return record;
 }
 
@@ -49,28 +43,14 @@ describe('planMiss', () => {
     ['conditions for a new URL', conditional, {}, 'client collapses asksPeers'],
     ['HEAD for a tag', { method: 'HEAD' }, {}, 'resolution collapses asksPeers'],
     ['an expired response', { stale }, {}, 'client collapses revalidates'],
-    ['Authorization', { hasAuthorization: true }, {}, 'client'],
-    ['no-store', { hasNoStore: true }, {}, 'client'],
-    ['Authorization, after a lifetime', { hasAuthorization: true, stale }, {}, 'client revalidates'],
-    [
-      'Authorization, without one',
-      { hasAuthorization: true, stale: { ...stale, lifetimeMs: 0 } },
-      {},
-      'client',
-    ],
-    ['the first cookies', { way: 'unchanged' }, {}, 'client collapses asksPeers'],
-    ['cookies that matter', { way: 'alone', stale }, {}, 'client'],
-    ['cookies and conditions', { way: 'unchanged', ...conditional }, {}, 'client asksPeers isNarrowed'],
-    ['stripped cookies', { way: stripped, stale }, {}, 'client collapses revalidates'],
-    ['a comparison with a marker', { way: compared, stale }, {}, 'client collapses'],
+    ['a URL that was just missing', {}, personal(1, '', false), 'client collapses asksPeers'],
     ['a URL that was just personal', {}, personal(1), 'client'],
     ['its conditions', conditional, personal(1), 'proxy'],
     ['its range', range, personal(1), 'proxy'],
     ['a poll, minutes later', conditional, personal(120_000), 'client asksPeers isNarrowed'],
-    ['that URL after an hour', {}, personal(3_600_000), 'client collapses asksPeers'],
+    ['that URL after an hour', {}, personal(3_600_000), 'client asksPeers'],
     ['a URL that was personal for an API key', {}, personal(1, 'key'), 'client collapses asksPeers'],
     ['that key', { unknownPart: 'key' }, personal(1, 'key'), 'client'],
-    ['a URL like personal ones', { resemblesPersonal: true }, {}, 'client asksPeers'],
     ['a first range', range, {}, 'range collapses asksPeers isNarrowed'],
     ['a range of an expired file', { ...range, stale }, {}, 'client collapses revalidates'],
     ['a range of a file in one piece', range, { unsliced: 'fetch' }, 'client collapses asksPeers'],
@@ -84,9 +64,8 @@ describe('planMiss', () => {
       {},
       'growth collapses isNarrowed',
     ],
-    ['another variant than the peers had', { attempts: 1, hasAskedPeers: true }, {}, 'client collapses'],
-    ['a lock timeout', { attempts: 1, needsOwn: true }, {}, 'client'],
-    ['a fourth attempt', { attempts: 3 }, {}, 'proxy'],
+    ['another variant than the peers had', { hasAskedPeers: true }, {}, 'client collapses'],
+    ['a failure of the first request', { needsOwn: true }, {}, 'client'],
   ])('plans %s', (_, request, record, expected) => {
     const plan = planMiss({ ...PLAIN, ...request }, record, NOW);
     const words =

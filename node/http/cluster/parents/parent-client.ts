@@ -14,8 +14,8 @@ import type { Resolved } from '../../admission/request.ts';
 import type { FromParent, ParentRequest } from '../../cache/cluster.ts';
 import { ArrivingBody } from '../../messages/origin-body.ts';
 import type { OriginResponse } from '../../origins/origin.ts';
+import { continuedResponse } from '../../origins/resuming.ts';
 import { type Fields, firstOf } from '../../semantics/fields.ts';
-import { continued } from './continuation.ts';
 import { purgeableOf } from './fence.ts';
 import { ParentLink, type ParentLinkDeps } from './parent-link.ts';
 
@@ -30,7 +30,10 @@ export interface ParentClientDeps extends ParentLinkDeps, Pick<World, 'metrics' 
   nameOf(pop: PopId): string | undefined;
 }
 
-const noTime = (): number => 0;
+interface Asking extends ParentRequest {
+  /** Whether the request should go directly after a parent has got this status. */
+  doubts(pop: PopId, status: number): boolean;
+}
 
 type Answer = Omit<FromParent, 'sources'>;
 
@@ -49,17 +52,18 @@ export class ParentClient {
   }
 
   /** See `ParentRoute.fetch`. */
-  async fetch(
-    pops: readonly PopId[],
-    file: Resolved,
-    request: ParentRequest,
-  ): Promise<FromParent | undefined> {
+  async fetch(pops: readonly PopId[], file: Resolved, request: Asking): Promise<FromParent | undefined> {
     const untried = [...pops];
     const sources: NamedPop[] = [];
     const ask = (headers: Fields) => this.#askInTurn(untried, file, { ...request, headers }, sources);
     const first = await ask(request.headers);
     if (!first) return undefined;
-    const response = continued(first.response, {
+    const response = continuedResponse(first.response, {
+      clock: this.#deps.clock,
+      isShareable: request.isShareable,
+      // A failure of the origin's own body would have cut a direct response too.
+      mayContinue: ({ code }) => !code.startsWith('ORIGIN_'),
+      attempts: pops.length + 1,
       headers: request.headers,
       send: async (headers) => (await ask(headers))?.response ?? request.direct(headers),
       isTrusted: () => sources.every(({ pop }) => this.#deps.audience.allows(file.site, pop)),
@@ -71,7 +75,7 @@ export class ParentClient {
   async #askInTurn(
     untried: PopId[],
     file: Resolved,
-    request: ParentRequest,
+    request: Asking,
     sources: NamedPop[],
   ): Promise<Answer | undefined> {
     const { metrics, tracer = NO_TRACER } = this.#deps;
@@ -89,13 +93,24 @@ export class ParentClient {
           this.#ask(link, file, request, sources, traceparent),
         );
         metrics.count('shielded_requests_total', { outcome: 'answered' });
-        return answer;
+        const { status, body } = answer.response;
+        // Background requests obey a pause that the origin asks for.
+        if ((request.isBackground && status !== 403) || !request.doubts(pop, status)) return answer;
+        body.destroy();
+        sources.length = earlier;
+        return undefined;
       } catch (thrown) {
         const error = coded(thrown);
         sources.length = earlier;
         if (request.signal.aborted) throw ABANDONED;
         metrics.count('shielded_requests_total', { outcome: error.code });
-        if (error.code === 'CONTENT_FENCED' || (UNANSWERED.has(error.code) && !request.isBackground))
+        if (error.code === 'CONTENT_FENCED') return undefined;
+        const isDirect = UNANSWERED.has(error.code);
+        if (
+          !request.isBackground &&
+          (isDirect || error.code === 'ORIGIN_TIMEOUT') &&
+          (request.doubts(pop, 504) || isDirect)
+        )
           return undefined;
         const isUseless = error.data.discarded ? request.stripped : request.isBackground;
         if (error.code === 'CONTENT_UNCACHEABLE' ? isUseless : error.code.startsWith('ORIGIN_')) throw error;
@@ -107,7 +122,7 @@ export class ParentClient {
   async #ask(
     link: ParentLink,
     file: Resolved,
-    { path, headers, isBackground, stripped, requester, source, signal, interim, waitsFor }: ParentRequest,
+    { path, headers, isBackground, stripped, requester, source, signal, interim }: ParentRequest,
     sources: NamedPop[],
     traceparent: string | undefined,
   ): Promise<Answer> {
@@ -131,10 +146,7 @@ export class ParentClient {
     };
     signal.addEventListener('abort', close);
     try {
-      const arrival = arriving.head();
-      const settled = arrival.then(noTime, noTime);
-      waitsFor(() => Promise.race([settled, link.pulse()]));
-      const head = await arrival.finally(() => waitsFor(undefined));
+      const head = await arriving.head();
       if (!isUpToDate(link.pop) || this.#isOutdated(head, file, headers, sources))
         throw new PresageError('CONTENT_FENCED');
       const { status, length, framed, sharedForMs } = head;

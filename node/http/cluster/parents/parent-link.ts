@@ -52,7 +52,6 @@ export class ParentLink {
   readonly #open = new Map<ParentResponse, Open>();
   #lastId: number;
   #silentMs = 0;
-  #pulse: Promise<number> | undefined;
   #cancelTick: (() => void) | undefined;
 
   constructor(pop: PopId, deps: ParentLinkDeps) {
@@ -99,19 +98,6 @@ export class ParentLink {
         response.ended(end);
       });
     return response;
-  }
-
-  /** See `Pulse`. It is a call that allows nothing, and all fills share it. */
-  pulse(): Promise<number> {
-    const { streams, fetchTimes } = this.#deps;
-    const ended = () => {
-      this.#pulse = undefined;
-      return fetchTimes.peer(this.pop).roundTripMs;
-    };
-    this.#pulse ??= streams
-      .call(this.pop, MISS_PROTOCOL, { id: 0, until: 0 }, { deadlineMs: 2 * SILENCE_MS })
-      .then(ended, ended);
-    return this.#pulse;
   }
 
   #windowBytes(): number {

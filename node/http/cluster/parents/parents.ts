@@ -2,6 +2,8 @@ import type { ReplicaStore } from '../../../../actors/storage/replicas.ts';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
 import { key16Of, type PopId, type SiteId } from '../../../../protocol/core/ids.ts';
+import { isRefusal, isServerError } from '../../../../protocol/core/origin-statuses.ts';
+import type { Problem } from '../../../../protocol/core/problems.ts';
 import { fileKeyOf, isSizeOfHead, sliceOf } from '../../../../protocol/core/slices.ts';
 import type { FetchSource } from '../../../../protocol/placement/miss-cost.ts';
 import { rankParents, throughParent, whyParent } from '../../../../protocol/placement/parents.ts';
@@ -13,11 +15,11 @@ import {
   UNREACHABLE_MS,
 } from '../../../../protocol/replication/parent-messages.ts';
 import type { Resolved } from '../../admission/request.ts';
-import type { ParentFinder, ParentRoute, PeerUse } from '../../cache/cluster.ts';
-import type { Fields } from '../../semantics/fields.ts';
+import type { LeavingRequest, ParentFinder, ParentRoute, PeerUse } from '../../cache/cluster.ts';
 import { mayLeavePop, streamsFromParents } from './eligibility.ts';
 import { OriginTimes, type OriginTimesDeps, PERIOD_MS } from './origin-times.ts';
 import { ParentClient, type ParentClientDeps } from './parent-client.ts';
+import { ParentFailures } from './parent-failures.ts';
 
 // Parents. When a clip goes viral or a live segment appears, all PoPs miss it at the same moment. If each went to the
 // origin, that would send it once per PoP, over long paths and cold connections.
@@ -59,31 +61,39 @@ export class Parents implements ParentFinder {
   readonly times: OriginTimes;
   readonly #deps: ParentsDeps;
   readonly #client: ParentClient;
+  readonly #failures: ParentFailures;
   /** The last direct request to each origin, monotonic ms, and the misses for small files since then. */
   readonly #direct = new BoundedMap<SiteId, { readonly at: number; misses: number }>(ORIGIN_TIMES_MAX);
 
   constructor(deps: ParentsDeps) {
     this.#deps = deps;
+    this.#failures = new ParentFailures(deps.clock);
     this.#client = new ParentClient(deps);
     this.times = new OriginTimes(deps);
   }
 
-  measured(site: SiteId, firstByteMs: number): void {
-    this.#direct.set(site, { at: this.#deps.clock.monotonic(), misses: 0 });
-    this.times.measured(site, firstByteMs);
+  problems(): Problem[] {
+    return this.#failures.problems(this.#deps.nameOf);
   }
 
-  routeFor(resolved: Resolved, headers: Fields, use: PeerUse): ParentRoute | undefined {
+  measured(site: SiteId, status: number, firstByteMs: number): void {
+    this.#failures.own(site, status);
+    if (isServerError(status)) return;
+    this.#direct.set(site, { at: this.#deps.clock.monotonic(), misses: 0 });
+    if (!isRefusal(status)) this.times.measured(site, firstByteMs);
+  }
+
+  routeFor({ resolved, headers }: LeavingRequest, use: PeerUse, isDirect: boolean): ParentRoute | undefined {
     const { audience, reconciled, fetchTimes, replicas } = this.#deps;
     const { site } = resolved;
-    if (site.shield === 'off' || !audience.allowsSelf(site)) return undefined;
+    const isFailing = fetchTimes.isFailing(site.id);
+    if (site.shield === 'off' || (isDirect && !isFailing) || !audience.allowsSelf(site)) return undefined;
     // Until purges are reconciled after a restart or partition, a parent could send a purged response.
     if (site.cutOff === 'revalidate' && !reconciled()) return undefined;
     const key = fileKeyOf(resolved.key);
     const file = key === resolved.key ? resolved : { ...resolved, key, key16: key16Of(key, site.secret) };
     const origin = fetchTimes.origin(site.id, site.originPrice);
     const sizes = this.#sizesOf(resolved);
-    const isFailing = fetchTimes.isFailing(site.id);
     const isForced = site.shield === 'home' || use !== 'if-faster' || isFailing;
     const ways = this.#candidates(site, file.key16, origin)
       .map(({ pop, peer, through }) => {
@@ -104,12 +114,18 @@ export class Parents implements ParentFinder {
     if (isProbe && !isFailing) return undefined;
     const pops = ways.map(({ pop }) => pop);
     if (!streamsFromParents(site)) return { pops, source: origin };
+    let doubted: PopId | undefined;
+    const doubts = (pop: PopId, status: number) => {
+      doubted = this.#failures.isDoubted(site.id, status) && !isFailing ? pop : undefined;
+      return doubted !== undefined;
+    };
     return {
       pops,
+      wentDirectly: (status) => doubted && this.#failures.compared(site.id, doubted, status),
       source: first.through,
       isReserve: isProbe,
       isHeld: first.isHeld,
-      fetch: (request) => this.#client.fetch(pops, file, request),
+      fetch: (request) => this.#client.fetch(pops, file, { ...request, doubts }),
     };
   }
 
@@ -126,7 +142,8 @@ export class Parents implements ParentFinder {
   /** Returns the working PoPs that rank before this one for a file. */
   #candidates(site: Site, file: string, origin: FetchSource): Candidate[] {
     const { audience, watchdog, purges, peers, fetchTimes } = this.#deps;
-    const isUsable = (pop: PopId) => !watchdog.skips(pop, 'fetches') && purges.isUpToDate(pop);
+    const isUsable = (pop: PopId) =>
+      !watchdog.skips(pop, 'fetches') && purges.isUpToDate(pop) && !this.#failures.skips(site.id, pop);
     const times = this.times.of(site.id, audience.peers(site, MISS_PROTOCOL).filter(isUsable));
     const ranked = rankParents(file, times);
     const leastMs = Math.min(origin.firstByteMs, ...[...times.values()].filter((ms) => ms !== undefined));

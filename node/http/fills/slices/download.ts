@@ -2,10 +2,10 @@ import { Readable } from 'node:stream';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { Clock } from '../../../../protocol/core/ports/clock.ts';
 import { SLICE_BYTES } from '../../../../protocol/core/slices.ts';
-import { transferMs } from '../../../../protocol/placement/miss-cost.ts';
 import type { Requester } from '../../admission/quotas.ts';
 import type { Fetched } from '../../cache/stored-response.ts';
 import type { Signal } from '../../messages/cancellation.ts';
+import { Silence } from '../../messages/silence.ts';
 import type { ByteRange } from '../../semantics/ranges.ts';
 
 /** Time without readers after which a download is paused, real ms. */
@@ -14,8 +14,6 @@ const IDLE_MS = 2_000;
 const SKIPPED_MAX = 2 * SLICE_BYTES;
 /** Slices that are read ahead may be requested out of order. One waits this long, real ms, if it is this near, bytes. */
 const OVERTAKING = { ms: 250, bytes: 8 * SLICE_BYTES };
-/** Time per byte from which a response is slow, ms: 20 Mbit/s. */
-const SLOW_BYTE_MS = 1 / 2_500;
 
 /** The reader of one range. */
 type Reader = Pick<Requester, 'signal' | 'received'>;
@@ -25,8 +23,6 @@ export interface DownloadOptions {
   readonly range: ByteRange;
   /** Aborts when the client that caused the response has left. Until then, the response is its to read. */
   readonly owner: Signal | undefined;
-  /** Whether the origin may get requests for parts that this response would bring later. */
-  readonly mayOvertake: boolean;
   /** Whether the response may stay open after a pause of this length, real ms. */
   mayPause(ms: number): boolean;
 }
@@ -46,9 +42,7 @@ export class Download {
   #position: number;
   /** The end of the last range that was cut, and the time when it has been read. */
   #last: { readonly end: number; readonly read: Promise<void> };
-  /** Time for which readers have waited for the origin, ms. */
-  #waitedMs = 0;
-  #isFinishing = false;
+  readonly silence: Silence;
   #cancelIdle: (() => void) | undefined;
   /** Called after each cut. */
   readonly #watchers = new Set<() => void>();
@@ -58,6 +52,7 @@ export class Download {
     const { body } = fetched.response;
     this.fetched = fetched;
     this.#clock = clock;
+    this.silence = new Silence(clock);
     this.#options = options;
     this.#pieces = body[Symbol.asyncIterator]();
     this.#position = options.range.start;
@@ -72,25 +67,11 @@ export class Download {
 
   /** Whether a range is part of the response, and comes after those that were cut. */
   contains({ start, end }: ByteRange): boolean {
-    return this.isOpen && !this.#isFinishing && start >= this.#last.end && end <= this.#options.range.end;
+    return this.isOpen && start >= this.#last.end && end <= this.#options.range.end;
   }
 
   get hasUncutBytes(): boolean {
     return this.#last.end < this.#options.range.end;
-  }
-
-  /** Whether further connections could help: the origin sends slowly, and slow start does not explain that. */
-  get isSlow(): boolean {
-    const { mayOvertake, range } = this.#options;
-    const { requestedAt, receivedAt, firstByteMs = receivedAt - requestedAt } = this.fetched.response;
-    const path = { kind: 'origin', roundTripMs: firstByteMs, byteMs: SLOW_BYTE_MS } as const;
-    return mayOvertake && this.#waitedMs > transferMs(path, this.#position - range.start);
-  }
-
-  /** Closes the response once the ranges that were cut have been read. */
-  finish(): void {
-    this.#isFinishing = true;
-    void this.#last.read.then(() => this.#close());
   }
 
   /** Whether a range may be cut soon. */
@@ -139,11 +120,15 @@ export class Download {
     });
   }
 
-  /** Returns a range for the owner, however far ahead it is, unless its start has been read. */
-  async rest(range: ByteRange, owner: Reader): Promise<Readable | undefined> {
+  /** Yields a range for the owner, however far ahead it is. Throws if its start has been read. */
+  async *rest(range: ByteRange, owner: Reader): AsyncGenerator<Buffer> {
     for (let last: unknown; last !== this.#last; await this.#last.read) last = this.#last;
     const isThere = this.isOpen && this.#position <= range.start && range.end <= this.#options.range.end;
-    return isThere ? this.cut(range, owner) : undefined;
+    if (!isThere) throw new PresageError('CONTENT_MISSING', 'the response does not have the range');
+    for await (const piece of this.cut(range, owner)) {
+      await owner.received?.(piece.length);
+      yield piece;
+    }
   }
 
   /** A body closes when its last piece is taken. */
@@ -184,9 +169,9 @@ export class Download {
 
   async #nextPiece(end: number): Promise<Buffer> {
     if (this.#rest.length === 0) {
-      const startedAt = this.#clock.monotonic();
+      this.silence.begin();
       const next = await this.#pieces.next();
-      this.#waitedMs += this.#clock.monotonic() - startedAt;
+      this.silence.end();
       if (next.done) throw new PresageError('ORIGIN_UNREACHABLE', 'the body ended early');
       this.#rest = next.value;
     }

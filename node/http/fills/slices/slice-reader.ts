@@ -8,7 +8,6 @@ import {
   rangeOfSlice,
   SLICE_BYTES,
   type SlicedFile,
-  sliceCount,
   sliceKey,
 } from '../../../../protocol/core/slices.ts';
 import type { Requester } from '../../admission/quotas.ts';
@@ -26,8 +25,6 @@ import { ReadAhead } from './read-ahead.ts';
 const SEGMENT_BYTES_MAX = 2 * SLICE_BYTES;
 /** Attempts to get a slice. It may be evicted before its turn, and a connection may break. */
 const ATTEMPTS_MAX = 3;
-/** Connections that fetch the end of a slow download, and the size of that end. It must stay stored until it is read. */
-const TAIL = { connections: 3, bytes: 64 * SLICE_BYTES };
 /** Errors that another attempt would repeat. */
 const FINAL = new Set(['ORIGIN_CHANGED', 'ORIGIN_TIMEOUT', 'ORIGIN_BUSY', 'HTTP_LIMITED']);
 
@@ -70,7 +67,6 @@ export class SliceReader {
   readonly #request: FillRequest;
   readonly #client: SliceClient | undefined;
   readonly #start: FetchTicket;
-  #fetchesTail = false;
 
   /** `request` is that for the file, without unkeyed headers. */
   constructor(
@@ -96,7 +92,7 @@ export class SliceReader {
   }
 
   /** A response that is taken over has only the present settings of its site. */
-  get #hasLostOrigin(): boolean {
+  get hasLostOrigin(): boolean {
     return this.#client?.begunAt !== undefined && this.isFormer;
   }
 
@@ -152,6 +148,8 @@ export class SliceReader {
             content,
             at - offset,
             Math.min(range.end, end) - start - offset,
+            // The origin may not repeat its response to this client's own request.
+            attempt < ATTEMPTS_MAX && !this.#own?.isOpen,
           )) {
             at += piece.length;
             yield piece;
@@ -198,8 +196,6 @@ export class SliceReader {
     const open = () => {
       const horizon = position + (memory?.isExhausted ? 0 : ahead.bytes);
       for (; next <= last && next * SLICE_BYTES <= horizon; next++) {
-        // A slice that is opened now would be bound to the slow response.
-        if (next * SLICE_BYTES > position + SLICE_BYTES / 4 && this.#comesSlowly(next)) return;
         const startedAt = clock.monotonic();
         const opening = this.#openFor(range, next);
         // A failure matters only if the reader gets this far.
@@ -221,36 +217,6 @@ export class SliceReader {
         open();
       },
     };
-  }
-
-  /** Whether a slice of a download would come from a slow response near its end. Its owner then fetches that end. */
-  #comesSlowly(index: number): boolean {
-    const file = this.#file;
-    if (this.#request.purpose !== 'download' || file.size - index * SLICE_BYTES > TAIL.bytes) return false;
-    const download = this.#fills.slicer.downloadWith({ file, index }, this.#request);
-    if (!download?.isSlow) return false;
-    if (!this.#fetchesTail && download === this.#own) void this.#fetchTail(download, index);
-    return true;
-  }
-
-  /**
-   * Stores slices from the end backward, until they meet a response. On a path that loses packets, each connection adds
-   * its own rate. The response is read on meanwhile, so no byte comes twice, and a failure here does no harm.
-   */
-  async #fetchTail(download: Download, first: number): Promise<void> {
-    const file = this.#file;
-    const request: FillRequest = { ...this.#request, purpose: 'tail' };
-    const reader = new SliceReader(this.#context, this.#fills, file, request, this.#client);
-    let next = sliceCount(file) - 1;
-    let hasFailed = false;
-    const work = async () => {
-      while (!hasFailed && next >= first && download.contains(rangeOfSlice({ file, index: next })))
-        if (!(await reader.store(next--).catch(() => undefined))) hasFailed = true;
-    };
-    this.#fetchesTail = true;
-    await Promise.all(Array.from({ length: TAIL.connections }, work));
-    const tail = { start: (next + 1) * SLICE_BYTES, end: file.size };
-    if (!hasFailed && (await this.firstMissing([tail]).catch(() => next)) === undefined) download.finish();
   }
 
   /** Opens a slice. If the response to the client's own range has only the part that it needs, the client reads that. */
@@ -291,7 +257,7 @@ export class SliceReader {
     const resolved = this.#resolve(index);
     let held = await this.#load(resolved);
     const isUsable = (replica?: Replica) => replica && this.#context.deps.index.isTrusted(replica);
-    if (this.#hasLostOrigin && (!isUsable(held) || attempt > 1)) throw new PresageError('ORIGIN_CHANGED');
+    if (this.hasLostOrigin && (!isUsable(held) || attempt > 1)) throw new PresageError('ORIGIN_CHANGED');
     const isArriving = this.isArriving(rangeOfSlice({ file: this.#file, index }));
     const delay = isUsable(held) || isArriving || isCounted ? undefined : this.#client?.beforeFetch();
     if (delay) held = await delay.then(() => this.#load(resolved));
@@ -301,7 +267,7 @@ export class SliceReader {
     const { purpose, requester, headers, skipsPeers, uncollapsed } = this.#request;
     const isAlone = isLast || this.isFormer;
     requester.signal?.throwIfAborted();
-    const { fill, leader } = this.#fills.join({
+    const request: FillRequest = {
       ...this.#request,
       resolved,
       headers: [
@@ -312,12 +278,14 @@ export class SliceReader {
       stored: held && this.#context.stored(held),
       skipsPeers: skipsPeers || !!held || isAlone || resolved.site.verify === 'origin',
       uncollapsed: uncollapsed || isAlone,
-    });
+    };
+    const joined = this.#fills.join(request);
     // Players disconnect and return all the time, so a cancelled slice would soon be fetched again.
-    if (this.#client && !PURPOSES[purpose].isBulk) fill.waiters.retain();
+    if (this.#client && !PURPOSES[purpose].isBulk) joined.fill.waiters.retain();
+    const { fill, leader } = this.#client ? await this.#fills.share(request, joined) : joined;
     const outcome = await fill.outcome;
-    if (outcome.kind === 'failed' && !leader && fill.isOwnRequest && this.#client)
-      throw new PresageError('CONTENT_MISSING', 'the replication of a slice has failed');
+    if (outcome.kind === 'failed' && !leader && this.#client && outcome.error.data.retryAfterMs === undefined)
+      throw new PresageError('CONTENT_MISSING', 'another request for the slice has failed');
     const isFromPeer =
       outcome.kind === 'streaming' ? outcome.isFromPeer : outcome.kind === 'stored' && outcome.how === 'peer';
     if (isFromPeer) this.fetched ??= 'peer';
@@ -340,8 +308,13 @@ export class SliceReader {
     return body;
   }
 
-  async *#bytesOf(content: OpenSlice['content'], start: number, end: number): AsyncGenerator<Piece> {
-    if (content instanceof StreamingBody) return yield* content.read(start, end);
+  async *#bytesOf(
+    content: OpenSlice['content'],
+    start: number,
+    end: number,
+    hasChoice: boolean,
+  ): AsyncGenerator<Piece> {
+    if (content instanceof StreamingBody) return yield* content.read(start, end, hasChoice);
     try {
       this.#client?.reads?.(content);
       this.#context.deps.index.touch(content);

@@ -6,6 +6,7 @@ import { coded } from '../../../../protocol/core/errors.ts';
 import { type Key16, key16Of } from '../../../../protocol/core/ids.ts';
 import { PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
 import { declareLimit, type Limit } from '../../../../protocol/core/ports/metrics.ts';
+import { atMost } from '../../../../protocol/core/ports/waiting.ts';
 import { commonVariant } from '../../../../protocol/core/replica.ts';
 import {
   fileOfHead,
@@ -27,19 +28,21 @@ import type { Resolved } from '../../admission/request.ts';
 import type { EdgeContext } from '../../cache/context.ts';
 import type { Fetched } from '../../cache/stored-response.ts';
 import { formatOf } from '../../formats/formats.ts';
+import { discard } from '../../origins/bodies.ts';
 import type { OriginResponse } from '../../origins/origin.ts';
-import { cacheControlOf } from '../../semantics/cache-control.ts';
-import { cachePolicyOf, whyNotStored } from '../../semantics/cache-policy.ts';
+import { isVersion, rangeField, refusalOf, sized } from '../../origins/ranges.ts';
+import { cachePolicyOf } from '../../semantics/cache-policy.ts';
 import { type Fields, firstOf } from '../../semantics/fields.ts';
 import { namedHashOf } from '../../semantics/named-content.ts';
 import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../../semantics/ranges.ts';
+import { surrogateKeysOf } from '../../semantics/surrogate-keys.ts';
 import { ifRangeMatches } from '../../semantics/validators.ts';
 import { variantFor } from '../../semantics/variants.ts';
+import { isShareablePart } from '../continued-reply.ts';
 import type { Fill, FillRequest } from '../fill.ts';
 import { extentOf } from '../fill-request.ts';
 import { fieldsSelecting } from '../requests.ts';
 import { Download } from './download.ts';
-import { fetchRest, isVersion, rangeField, refusalOf, type SendRange, sized } from './origin-ranges.ts';
 
 /** Maximum size of a file that stays in one piece if it is requested without a range, bytes. It includes most segments. */
 const WHOLE_BYTES_MAX = 8 * SLICE_BYTES;
@@ -56,6 +59,9 @@ const CONCLUSIVE = new Set([200, 206, 404, 410, 412, 416]);
 /** Fields that only the head keeps. */
 const OF_HEAD =
   /^(?:content-.*|(?:repr-)?digest|accept-ranges|last-modified|vary|no-vary-search|set-cookie|link)$/;
+
+/** Sends the request of a fill to the origin, with additional fields. */
+type SendRange = (fields: Fields) => Promise<Fetched>;
 
 const idOf = (file: SlicedFile): string => hash('sha256', sliceKey({ file, index: 0 }));
 const isHead = ({ start, end }: ByteRange): boolean => start === 0 && end === HEAD_BYTES;
@@ -92,15 +98,16 @@ export class Slicer {
 
   /** Returns the open response from which a fill can cut its slice. A child must not wait for this PoP's parent. */
   downloadWith(slice: Slice, request: FillRequest): Download | undefined {
-    return [this.downloadOf(request.requester, slice.file), this.#downloads.get(idOf(slice.file))].find(
+    const shared = this.#downloads.get(idOf(slice.file));
+    const isStalled = shared && shared.silence.ms > this.#context.options.collapseTimeoutMs;
+    return [this.downloadOf(request.requester, slice.file), isStalled ? undefined : shared].find(
       (open) => open?.approaches(rangeOfSlice(slice)) && !(request.isForChild && open.fetched.parent),
     );
   }
 
   /** Whether the file of which a response is a part may be stored. */
   isStorable(request: FillRequest, response: OriginResponse): boolean {
-    const whole = { ...response, status: 200 };
-    return !whyNotStored(request, this.#context.cachePolicyOf(request.resolved, whole, response.receivedAt));
+    return !this.#context.policyOfWhole(request.resolved, response).refusal;
   }
 
   /**
@@ -119,27 +126,28 @@ export class Slicer {
     const hasAllFields = firstOf(fields, 'if-range') === undefined;
     const isStart = range.start === 0 && hasAllFields;
     if (file && isStart && range.end >= HEAD_BYTES) return { ...fetched, response: part };
-    if (file) return { ...fetched, response: await this.#withHead(file, part, send) };
+    if (file) return { ...fetched, response: await this.#withHead(request, file, part, send) };
     const isWhole = isStart && range.end === range.size && range.size <= this.#context.options.maxObjectBytes;
     return isWhole ? { ...fetched, response: asWhole(part) } : fetched;
   }
 
   /** Requests the head for a response with another range. Returns the response, which is usable in any case. */
-  async #withHead(file: SlicedFile, part: OriginResponse, send: SendRange): Promise<OriginResponse> {
+  async #withHead(
+    request: FillRequest,
+    file: SlicedFile,
+    part: OriginResponse,
+    send: SendRange,
+  ): Promise<OriginResponse> {
     // A short body must not keep the connection that the head may need.
     const body = (part.length ?? 0) <= SLICE_BYTES ? Readable.from([await bytesOf(part)]) : part.body;
     const requested = send([rangeField(HEAD_RANGE)]).then(async ({ response }) => {
       const range = response.status === 206 && isVersion(response, file) ? rangeIn(response) : undefined;
-      if (range && isHead(range))
+      if (range && isHead(range) && this.isStorable(request, response))
         return { headers: response.headers, bytes: await bytesOf(sized(response, range)) };
       response.body.destroy();
       return undefined;
     });
-    const late = Promise.withResolvers<undefined>();
-    const cancel = this.#context.deps.clock.after(HEAD_WAIT_MS, () => late.resolve(undefined));
-    const head = await Promise.race([requested.then(undefined, () => undefined), late.promise]).finally(
-      cancel,
-    );
+    const head = await atMost(this.#context.deps.clock, HEAD_WAIT_MS, requested).catch(() => undefined);
     if (!head) return { ...part, body };
     this.#heads.set(body, head.bytes);
     const isMissing = (name: string) => !OF_MESSAGE.test(name) && firstOf(part.headers, name) === undefined;
@@ -176,8 +184,8 @@ export class Slicer {
     if (range.start === 0 && range.end === range.size) return { ...fetched, response: asWhole(response) };
     const part = sized(response, range);
     if (range.size > wholeMaxOf(request, response) || !isHead(range)) return { ...fetched, response: part };
-    const body = await bytesOf(part);
-    return fetchRest({ range, headers: response.headers, body }, send, response.receivedAt);
+    discard(part);
+    return send([]);
   }
 
   /** Returns the file whose head should be stored in place of a response, if any. */
@@ -222,24 +230,32 @@ export class Slicer {
   async fetchSlice(slice: Slice, request: FillRequest, fill: Fill, send: SendRange): Promise<Fetched> {
     const { file } = slice;
     const wanted = rangeOfSlice(slice);
-    const isTail = request.purpose === 'tail';
-    const open = isTail ? undefined : this.downloadWith(slice, request);
+    const open = this.downloadWith(slice, request);
     const turn = open?.turnOf(wanted);
     if (turn) await turn;
     const isAlike = open?.fetched.ticket.configHash === fill.ticket.configHash;
-    if (isAlike && open.reaches(wanted) && !this.#context.deps.index.purgedSince(open.fetched.ticket))
+    if (
+      isAlike &&
+      open.reaches(wanted) &&
+      !this.#context.deps.index.purgedSince(
+        open.fetched.ticket,
+        surrogateKeysOf(open.fetched.response.headers),
+      )
+    )
       return cutSlice(open, wanted, fill);
     const fetched = await send([rangeField(wanted), ['if-range', file.validator]]);
     const { response } = fetched;
     const { status } = response;
-    const range = isVersion(response, file) ? rangeIn(response) : undefined;
+    // A client's address may get it a private version with the same validator.
+    const isOwn = status < 300 && !isShareablePart(this.#context, request.resolved, response);
+    const range = !isOwn && isVersion(response, file) ? rangeIn(response) : undefined;
     if (range?.start === wanted.start && range.end === wanted.end)
       return { ...fetched, response: asSlice(sized(response, range)) };
     // An origin may hide a file from Presage, and still serve clients.
     const isHidden = fill.isOwnRequest && (status === 404 || status === 410);
-    if (CONCLUSIVE.has(status) && !isHidden && !isTail) this.retire(file, request.resolved);
+    if (CONCLUSIVE.has(status) && !isHidden && !isOwn) this.retire(file, request.resolved);
     // The origin has ignored the range. Responses in progress can still be completed.
-    if (range && status === 200 && !isTail)
+    if (range && status === 200)
       return cutSlice(this.#open(file, fetched, fill.waiters.leader, wanted.start), wanted, fill);
     response.body.destroy();
     throw refusalOf(response);
@@ -272,13 +288,12 @@ export class Slicer {
     const download = new Download(
       fetched,
       Math.max(start, range.start),
-      { range, owner, mayPause, mayOvertake: !isPersonal && !fetched.parent },
+      { range, owner, mayPause },
       deps.clock,
     );
     const id = idOf(file);
     if (isClient && !this.downloadOf(requester, file)?.isOpen) this.#owned.set(requester, { id, download });
-    const isPrivate = cacheControlOf(fetched.response.headers).directives.has('private');
-    if (range.end - range.start > HEAD_BYTES && !isPrivate) this.#downloads.set(id, download);
+    if (range.end - range.start > HEAD_BYTES) this.#downloads.set(id, download);
     const forget = () => {
       if (this.#downloads.get(id) === download) this.#downloads.delete(id);
     };
@@ -336,6 +351,7 @@ function cutSlice(download: Download, range: ByteRange, { ticket, waiters }: Fil
   const body = download.cut(range, waiters);
   return {
     ...fetched,
+    silence: download.silence,
     // The purge fence must be that of the origin request.
     ticket: { ...ticket, ordinal: fetched.ticket.ordinal },
     response: asSlice({ ...fetched.response, body, length: range.end - range.start }),

@@ -16,19 +16,21 @@ import type { EdgeContext } from '../../cache/context.ts';
 import type { BodySource, Reply } from '../../cache/reply.ts';
 import { failureReply, isOfCache } from '../../delivery/errors.ts';
 import type { BegunFile } from '../../messages/messages.ts';
+import { BodyChecksum } from '../../origins/body-checksum.ts';
+import type { BodyOffer, Sources } from '../../origins/body-reader.ts';
+import { BodyReader } from '../../origins/body-reader.ts';
+import { isVersion } from '../../origins/ranges.ts';
 import { forwardRead } from '../../proxy/reads.ts';
+import type { Fields } from '../../semantics/fields.ts';
 import { firstOf } from '../../semantics/fields.ts';
 import { type ByteRange, rangeIn } from '../../semantics/ranges.ts';
 import { rangesToSend } from '../../semantics/requested-ranges.ts';
-import { BodyChecksum } from '../body-checksum.ts';
-import { withoutCookies, withoutUnkeyed } from '../fill.ts';
+import { originAsSource } from '../continued-reply.ts';
 import { fillFor } from '../fill-request.ts';
 import type { Fills } from '../fills.ts';
-import type { Growth } from '../growth.ts';
-import { clientRequest } from '../requests.ts';
+import { sharedRequest, withoutUnkeyed } from '../requests.ts';
+import { growingSizeOf } from '../url-records.ts';
 import { checkedRanges } from './checked-ranges.ts';
-import { isVersion } from './origin-ranges.ts';
-import { Remainder } from './remainder.ts';
 import { SliceReader } from './slice-reader.ts';
 
 // Large files are cached in slices, as with the `slice` module of nginx, so that a seek in a video does not fetch all
@@ -42,8 +44,8 @@ import { SliceReader } from './slice-reader.ts';
 // - Versions never mix. The key of a slice names its version, and the origin gets If-Range with each request for one.
 // - Only the head is revalidated. A slice lives as long as its head.
 // - If the origin answers with another version, the head is dropped. A request that has got no byte yet starts again.
-// - If the origin sends a whole file slowly, further connections fetch its last slices (`slice-reader.ts`).
-// - If a slice fails after the first byte, the rest is requested in one piece (`remainder.ts`).
+// - Slices are fetched without personal headers. A personal request that lacks some is passed on, unless it may cross.
+// - If a slice fails after the first byte, the rest is requested in one piece (`origins/body-reader.ts`).
 
 /** Size above which the reads of a file may be far apart, as in an archive of map tiles or a table, bytes. */
 const HUGE_BYTES = 16 * SLICE_BYTES;
@@ -52,18 +54,24 @@ const SMALL_BYTES = SLICE_BYTES / 4;
 /** Time for which a head is taken to be current, demand ms. Its slices may still be on their way to another PoP. */
 const RECENT_MS = 10_000;
 
+/** The path of a miss, as far as slices need it. */
+export interface SliceMisses {
+  /** Returns the reply to a personal request for a file with missing slices, or `undefined` if they may be fetched. */
+  passUnlessCrossing(exchange: Exchange, head: Reply, file: SlicedFile): Promise<Reply | undefined>;
+}
+
 /** Serves large files from their head and their slices. */
 export class Slices {
   readonly #context: EdgeContext;
   readonly #cache: Cache;
   readonly #fills: Fills;
-  readonly #growth: Growth;
+  readonly #misses: SliceMisses;
 
-  constructor(context: EdgeContext, cache: Cache, fills: Fills, growth: Growth) {
+  constructor(context: EdgeContext, cache: Cache, fills: Fills, misses: SliceMisses) {
     this.#context = context;
     this.#cache = cache;
     this.#fills = fills;
-    this.#growth = growth;
+    this.#misses = misses;
   }
 
   /** Turns the reply with the head of a file into that with the file. Returns any other reply as it is. */
@@ -80,23 +88,16 @@ export class Slices {
     const context = this.#context;
     const source = { kind: 'hit', why: 'partial', isReusable } as const;
     const reader = this.#readerFor(exchange, { fields, source }, file, context.deps.demand.at(arrivedAt));
-    async function* read(start = 0, end = file.size): AsyncGenerator<Piece> {
+    const first = offerOf(context, file, fields, reader, (start, end) => {
+      if (exchange.bypass) throw new PresageError('CONTENT_FENCED', 'new rules keep the file from the cache');
+      return reader.read({ start, end });
+    });
+    function read(start = 0, end = file.size): AsyncIterable<Piece> {
       const checksum = new BodyChecksum();
       for (const part of sentParts) checksum.addHashed(part);
       const sent = sentParts.length > 0 && checksum.length === start ? checksum : undefined;
-      let at = start;
-      try {
-        if (exchange.bypass)
-          throw new PresageError('CONTENT_FENCED', 'new rules keep the file from the cache');
-        for await (const piece of reader.read({ start, end })) {
-          await sent?.addPiece(piece);
-          at += piece.length;
-          yield piece;
-        }
-      } catch (error) {
-        const remainder = new Remainder(context, exchange, file, { start: at, end }, sent);
-        yield* reader.isFormer ? remainder.readIfEqual() : remainder.read(undefined, coded(error));
-      }
+      const sources = { ...originAsSource(context, exchange, first), mayContinue: () => true };
+      return new BodyReader(first, { start, end }, sources, sent).read();
     }
     return {
       status: 200,
@@ -124,6 +125,12 @@ export class Slices {
     const isFromStore = source.kind === 'hit' || source.kind === 'stale';
     const mayFetch = !request.directives.has('only-if-cached');
     const wanted = rangesToSend(request, head.fields, file.size, context.deps.clock.now());
+    const checked = (range: ByteRange) => checkedRanges(range, !request.range);
+    if (request.lane === 'personal' && mayFetch && !slicer.downloadOf(permit, file)) {
+      const isLacking = (await reader.firstLacking(wanted.flatMap(checked))) !== undefined;
+      const passed = isLacking && (await this.#misses.passUnlessCrossing(exchange, head, file));
+      if (passed) return passed;
+    }
     const ranges = isFromStore ? wanted : [];
     const isSmall = wanted.reduce((sum, { start, end }) => sum + end - start, 0) <= SMALL_BYTES;
     const needsSlices =
@@ -141,51 +148,54 @@ export class Slices {
     }
     // A token for the origin may expire before a slow client needs the last slice.
     const mayExpire = resolved.signed || needsClient(resolved.effectiveRules.settings);
-    const checked = (range: ByteRange) => checkedRanges(range, !request.range);
     const missing = await reader.firstMissing(mayFetch && !mayExpire ? ranges.flatMap(checked) : ranges);
     const isPartial = missing !== undefined;
     if (isPartial && !mayFetch) return undefined;
     const passOn = () => forwardRead(context, exchange, { why: 'partial' });
     const isLong = wanted.some(({ start, end }) => end - start > 2 * SLICE_BYTES);
-    if (isPartial && ((mayExpire && isLong) || request.signsNarrowing || request.hasAuthorization))
-      return passOn();
+    if (isPartial && ((mayExpire && isLong) || request.signsNarrowing)) return passOn();
 
     const now = context.deps.demand.now();
     const isRecent = now - (source.stored?.replica.receivedAt ?? now) < RECENT_MS;
     const mayMeetChange = !request.range && !isRecent && (isPartial || source.kind === 'peer');
     let hasBegun = false;
-    /** If a slice fails after the first byte, the rest comes in one piece. */
-    async function* read(start = 0, end = file.size): AsyncGenerator<Piece> {
-      const sent = end - start === file.size ? new BodyChecksum() : undefined;
-      let at = start;
-      try {
-        // Stored slices may be outdated. A download will need the missing ones, which reveal it while there is a choice.
-        const isLater = !isLong && (missing ?? 0) * SLICE_BYTES > start;
-        // A slice from another PoP reveals nothing.
-        const lacking = mayMeetChange ? await reader.firstLacking(checked({ start, end })) : undefined;
-        if (lacking !== undefined) await reader.open(lacking);
-        else if (missing && (!request.range || isLater)) await reader.open(missing);
-        const mayBeOutdated = isPartial || needsSlices;
-        for await (const piece of joined(head.body, reader, { start, end }, mayBeOutdated)) {
-          await sent?.addPiece(piece);
-          at += piece.length;
-          hasBegun = true;
-          yield piece;
-        }
-      } catch (error) {
-        const failure = coded(error);
-        const own = slicer.downloadOf(permit, file);
-        // Before the first byte, the client can still get the origin's response to its own request.
-        const hasChoice = !hasBegun && !own?.isOpen && failure.data.retryAfterMs === undefined;
-        if (hasChoice || !mayFetch || permit.signal.aborted) throw error;
-        for await (const piece of new Remainder(context, exchange, file, { start: at, end }, sent).read(
-          own,
-          failure,
-        )) {
-          hasBegun = true;
-          yield piece;
-        }
+    const first = offerOf(context, file, head.fields, reader, async function* (start, end) {
+      // Stored slices may be outdated. A download will need the missing ones, which reveal it while there is a choice.
+      const isLater = !isLong && (missing ?? 0) * SLICE_BYTES > start;
+      // A slice from another PoP reveals nothing.
+      const lacking = mayMeetChange ? await reader.firstLacking(checked({ start, end })) : undefined;
+      if (lacking !== undefined) await reader.open(lacking);
+      else if (missing && (!request.range || isLater)) await reader.open(missing);
+      for await (const piece of joined(head.body, reader, { start, end }, isPartial || needsSlices)) {
+        hasBegun = true;
+        yield piece;
       }
+    });
+    /** If a slice fails after the first byte, the rest comes in one piece: from the client's own response, if that is open. */
+    function read(start = 0, end = file.size): AsyncIterable<Piece> {
+      const origin = originAsSource(context, exchange, first);
+      let hasTriedOwn = false;
+      const own = () => (hasTriedOwn ? undefined : slicer.downloadOf(permit, file));
+      const sources: Sources<Piece> = {
+        pause: (ms, totalMs) => (own()?.isOpen ? Promise.resolve(true) : origin.pause(ms, totalMs)),
+        mayContinue({ data }) {
+          // Before the first byte, the client can still get the origin's response to its own request.
+          hasBegun ||= own()?.isOpen === true || data.retryAfterMs !== undefined;
+          return hasBegun && mayFetch && !permit.signal.aborted;
+        },
+        async next(range, failure) {
+          const download = own();
+          hasTriedOwn = true;
+          if (!download?.isOpen) return origin.next(range, failure);
+          return { ...first, read: (from, to) => download.rest({ start: from, end: to }, permit) };
+        },
+      };
+      return new BodyReader(
+        first,
+        { start, end },
+        sources,
+        end - start === file.size ? new BodyChecksum() : undefined,
+      ).read();
     }
     const { stored, isReusable = false } = source;
     return {
@@ -205,7 +215,7 @@ export class Slices {
         const failure = coded(error);
         // If the origin has refused or redirected this client, it should get that response.
         if (isOfCache(failure) || failure.data.refusal !== undefined) return passOn();
-        return failureReply(failure, context.pop, 'partial');
+        return request.lane === 'personal' ? passOn() : failureReply(failure, context.pop, 'partial');
       },
       // Slices have their own demand, so that for the resource concerns only the head.
       size: () => STORED_HEAD_BYTES,
@@ -214,7 +224,10 @@ export class Slices {
   }
 
   #isGrowing({ resolved }: Exchange): boolean {
-    return this.#growth.growingSize(resolved.key16) !== undefined;
+    return (
+      growingSizeOf(this.#fills.records.get(resolved.key16), this.#context.deps.clock.monotonic()) !==
+      undefined
+    );
   }
 
   #isFirstRead(slice: Key16): boolean {
@@ -234,7 +247,12 @@ export class Slices {
     const length = Number(firstOf(reply.fields, 'content-length')) || undefined;
     const response = { status: reply.status, headers: reply.fields, length };
     const coding = firstOf(reply.fields, 'content-encoding') ?? file.coding;
-    if (rangeIn(response) && coding === file.coding && !isVersion(response, file))
+    if (
+      exchange.request.lane !== 'personal' &&
+      rangeIn(response) &&
+      coding === file.coding &&
+      !isVersion(response, file)
+    )
       this.#fills.slicer.retire(file, exchange.resolved);
     return { ...reply, size: () => STORED_HEAD_BYTES };
   }
@@ -247,7 +265,7 @@ export class Slices {
   ): SliceReader {
     const { demand, observeSlice } = this.#context.deps;
     const { request, client, permit, child } = exchange;
-    const outgoing = clientRequest(this.#context, exchange);
+    const outgoing = sharedRequest(this.#context, exchange);
     const isOwn = isParticular(file.variant);
     const used = ({ key, key16, site, signed, hasQuery }: Resolved, size: number) =>
       observeSlice?.({
@@ -263,11 +281,8 @@ export class Slices {
         query: hasQuery,
         shareable: head.source.isReusable === true && !request.hasAuthorization && !signed,
       });
-    // Like the head, or one user's slice could enter a public file with the same validator.
-    const wanted = withoutCookies(isOwn ? outgoing : withoutUnkeyed(outgoing, head.fields));
-    const reading = fillFor(request.range ? 'client' : 'download', wanted, {
-      skipsPeers: isOwn || outgoing.uncollapsed,
-    });
+    const wanted = isOwn ? outgoing : withoutUnkeyed(outgoing, head.fields);
+    const reading = fillFor(request.range ? 'client' : 'download', wanted, { skipsPeers: isOwn });
     return new SliceReader(this.#context, this.#fills, file, reading, {
       begunAt,
       beforeFetch: permit.beforeFetch,
@@ -283,6 +298,22 @@ export class Slices {
     });
   }
 }
+
+/** Returns the slices of a file as the first source of a reply. The validators of a new origin prove nothing about them. */
+const offerOf = (
+  { deps }: EdgeContext,
+  { size }: SlicedFile,
+  headers: Fields,
+  reader: SliceReader,
+  read: BodyOffer<Piece>['read'],
+): BodyOffer<Piece> => ({
+  status: 200,
+  headers,
+  length: size,
+  receivedAt: deps.clock.now(),
+  readers: () => (reader.hasLostOrigin ? undefined : 'all'),
+  read,
+});
 
 /** Yields a range of the file. With `mayBeOutdated`, the head waits for the first slice, which may reveal a change. */
 async function* joined(head: BodySource, reader: SliceReader, range: ByteRange, mayBeOutdated: boolean) {

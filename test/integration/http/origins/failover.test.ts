@@ -94,7 +94,7 @@ describe('A list of origins', () => {
       },
     );
     expect((await edge.get('/').catch(() => undefined))?.text).toBe(expected);
-    expect(b.seen.map(({ headers }) => headers['if-range'])).toEqual(['"1"']);
+    expect(b.seen.map(({ headers }) => headers['if-range'])).toEqual(expected ? ['"1"'] : ['"1"', '"1"']);
   });
 
   it.each(['private', 'no-store'])(

@@ -1,11 +1,12 @@
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import type { FillRequest } from './fill.ts';
-import { fillFor } from './fill-request.ts';
-import { backgroundRequest } from './requests.ts';
+import type { FillRequest } from '../fills/fill.ts';
+import { fillFor } from '../fills/fill-request.ts';
+import { backgroundRequest } from '../fills/requests.ts';
 
 // A request with cookies goes to the origin as it came if that is faster than a peer, and its response is not stored.
-// The next client would have to wait for the origin too (`stripping.ts`). But if a peer stores the file, that client could
+// The next client would have to wait for the origin too (`markers.ts`). But if a peer stores the file, that client could
 // have got it from there anyway. So it is copied now.
 //
 // - The peer must have announced the length that the client got. Its file may be the version for anonymous clients.
@@ -17,7 +18,7 @@ const FROM_PEERS = { isPeersOnly: true, pace: () => Promise.resolve() };
 /** Returns the fill that copies a small file after a client's request has left its marker, if a peer has that file. */
 export function copyAfterMarker(
   { deps, options, via }: EdgeContext,
-  { resolved }: FillRequest,
+  resolved: Resolved,
   length: number,
 ): FillRequest | undefined {
   const isWanted = options.makesBackgroundRequests && length <= CHUNK_BYTES && !resolved.signed;

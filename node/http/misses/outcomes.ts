@@ -1,5 +1,6 @@
-import { coded, type ErrorCode } from '../../../protocol/core/errors.ts';
+import { coded, type ErrorCode, type PresageError } from '../../../protocol/core/errors.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
+import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { commonVariant, isParticular } from '../../../protocol/core/replica.ts';
 import type { Discarded } from '../../../protocol/replication/parent-messages.ts';
 import type { Exchange } from '../admission/exchange.ts';
@@ -11,22 +12,23 @@ import { NO_BODY, type Reply, type Sent, withEnded } from '../cache/reply.ts';
 import type { Forwarded, Source } from '../cache/source.ts';
 import { ageOf, type StoredResponse } from '../cache/stored-response.ts';
 import { failureReply, isOfCache } from '../delivery/errors.ts';
+import { DOUBT_MS } from '../fills/endless.ts';
+import type { FillOutcome, FillRequest, Streaming } from '../fills/fill.ts';
+import { extentOf } from '../fills/fill-request.ts';
+import type { Fills, Joined } from '../fills/fills.ts';
+import { WINDOW_BYTES } from '../fills/streaming-body.ts';
 import { formatOf } from '../formats/formats.ts';
 import { TEXT_BYTES_MAX } from '../formats/text.ts';
 import { discard } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { passedReply } from '../proxy/pass.ts';
 import { forwardRead, passRange } from '../proxy/reads.ts';
-import { isWithheld } from '../semantics/cache-policy.ts';
 import { parseRanges, rangeIn } from '../semantics/ranges.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { evaluate, revalidationFields } from '../semantics/validators.ts';
 import { mayServeCommon, variantFor } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
-import type { Fill, FillOutcome, FillRequest, Streaming, Unfilled } from './fill.ts';
-import { extentOf } from './fill-request.ts';
-import type { Fills } from './fills.ts';
-import { WINDOW_BYTES } from './streaming-body.ts';
+import type { MarkerKeeper } from './markers.ts';
 
 // A fill has one outcome, but its collapsed requests differ in headers, ranges and time of arrival. This file decides
 // for each request whether it may use the outcome. If not, `misses.ts` makes another attempt.
@@ -35,10 +37,9 @@ import { WINDOW_BYTES } from './streaming-body.ts';
 //   lifetime, a 304 holds only for the leader, which is the request that has started the fill.
 // - `streaming`: a storable response is arriving. The leader gets the origin's headers. Other requests get the stored
 //   headers, and only if the variant matches and the response is still fresh.
-// - `uncacheable`: only the leader may get the response.
-// - `discarded`: no client gets the response, and the leader repeats its request with its cookies (`stripping.ts`).
-// - `failed`: each request gets a stale response if it may, or else the error. Clients that have joined a background
-//   request try again, except after a timeout.
+// - `uncacheable`: only the leader may get the response. The others all send their own at once.
+// - `discarded`: no client gets the response, and stripped requests follow with their cookies (`markers.ts`).
+// - `failed`: each request gets a stale response if it may. Otherwise only the leader gets the error.
 
 /** Maximum distance of a range from the bytes that a fill has received. Ranges further ahead are fetched separately. */
 const AHEAD_MAX_BYTES = 4 * 1024 * 1024;
@@ -46,7 +47,7 @@ const AHEAD_MAX_BYTES = 4 * 1024 * 1024;
 const RECORDINGS_MAX = 32;
 
 /** The source of a reply whose fill has ended with a replica. */
-const OBTAINED = {
+export const OBTAINED = {
   peer: { kind: 'peer', detail: 'peer', isStored: true },
   revalidated: { kind: 'revalidated', originStatus: 304 },
   verified: { kind: 'revalidated', detail: 'digest' },
@@ -59,6 +60,10 @@ export interface Miss {
   readonly why: Forwarded;
   /** Whether the request has already waited for the miss rate of its network. */
   readonly isDelayed: boolean;
+  /** Whether the head of the file is fresh, and only slices are missing. */
+  readonly lacksSlices?: boolean;
+  /** Whether its client has already got a stale response. */
+  readonly isBackground?: boolean;
   /** Whether the range reaches past the known end of the file. */
   readonly isPastEnd?: boolean;
   attempts: number;
@@ -66,19 +71,19 @@ export interface Miss {
   stale: Selected | undefined;
   /** Whether other PoPs may have a matching response. */
   askPeers: boolean;
-  /** Whether the request needs its own fetch, because the shared response is too old for it. */
+  /** Whether the request needs its own fetch, because the one that it has waited for had no response for it. */
   uncollapsed: boolean;
-  /** The fill for which the request has waited too long. */
-  overdue?: Fill | undefined;
+  /** End of the one interval for which a personal request waits, monotonic ms. */
+  waitsUntil?: number;
   /** Set once the response to the request without cookies has been discarded. */
   discarded?: Discarded;
   marker?: Source['marker'];
 }
 
 /** A fill and its state at the time when a request started or joined it. */
-interface Joined {
-  readonly fill: Fill;
-  readonly leader: boolean;
+interface Part extends Joined {
+  /** Position of the last purge that this PoP had applied. */
+  readonly ordinal: number;
   readonly wanted: FillRequest;
   /** Whether the complete response had already arrived. */
   readonly whole: boolean;
@@ -93,99 +98,94 @@ export class Outcomes {
   readonly #context: EdgeContext;
   readonly #cache: Cache;
   readonly #fills: Fills;
+  readonly #markers: MarkerKeeper;
   #recordings = 0;
 
-  constructor(context: EdgeContext, cache: Cache, fills: Fills) {
+  constructor(context: EdgeContext, cache: Cache, fills: Fills, markers: MarkerKeeper) {
+    this.#markers = markers;
     this.#context = context;
     this.#cache = cache;
     this.#fills = fills;
   }
 
-  /** Returns `undefined` if the request cannot use the outcome. `miss` then tells what its next attempt needs. */
+  /**
+   * Returns `undefined` if the request cannot use the outcome. `miss` then tells what its next attempt needs. `taken` is the
+   * fill that the lock gives it, by default the one that it has `joined`.
+   */
   async replyOf(
     miss: Miss,
     wanted: FillRequest,
-    { fill, leader }: Pick<Joined, 'fill' | 'leader'>,
+    joined: Joined,
+    taken: Joined | Promise<Joined | undefined> = joined,
   ): Promise<Reply | undefined> {
-    const joined = { fill, leader, wanted, whole: fill.ending, late: fill.headReceived };
-    const overtaken = miss.overdue && (await this.#ofOverdue(miss, joined, miss.overdue));
-    if (overtaken) return overtaken;
-    const outcome = await (leader ? fill.outcome : fill.lockTimeout.within(fill.outcome));
+    const { clock, index } = this.#context.deps;
+    const { key, key16, site } = wanted.resolved;
+    const [whole, late] = [joined.fill.ending, joined.fill.result !== undefined];
+    const { ordinal } = joined.leader ? joined.fill.ticket : index.begin(key, key16, site.id);
+    const found = await taken;
+    const { fill, leader } = found ?? joined;
+    const outcome = found && (fill.result ?? (await fill.outcome));
     // A client that joins an endless stream would start in its past.
-    const mayBeEndless = outcome?.kind === 'streaming' && outcome.end === 'doubtful' && joined.late;
-    if (!outcome || (mayBeEndless && !(await fill.provesFinite()))) {
-      fill.waiters.remove(miss.exchange.permit);
-      miss.uncollapsed = true;
-      miss.overdue = fill;
+    const mayBeEndless = late && !leader && outcome?.kind === 'streaming' && outcome.end === 'doubtful';
+    const isEndless =
+      mayBeEndless &&
+      !this.#fills.records.get(key16).wasReusable &&
+      !(await atMost(clock, DOUBT_MS, fill.done)) &&
+      !fill.ending;
+    miss.uncollapsed ||= !outcome || isEndless;
+    const part = { fill, leader, wanted, whole, late, ordinal };
+    const reply = outcome && !isEndless ? await this.#of(miss, part, outcome) : undefined;
+    if (!reply && !leader) fill.waiters.remove(wanted.requester);
+    return reply;
+  }
+
+  #of(miss: Miss, part: Part, outcome: FillOutcome): Reply | undefined | Promise<Reply | undefined> {
+    const { fill, leader, wanted } = part;
+    const { resolved, stripped } = wanted;
+    if (leader && stripped?.expected) miss.marker = comparisonIn(outcome);
+    if (leader && stripped && !wanted.isForChild) {
+      if (outcome.kind === 'discarded') this.#markers.discarded(resolved, stripped, outcome.why);
+      else if ('stored' in outcome) this.#markers.matched(resolved, stripped);
+    }
+    if (outcome.kind === 'stored') return this.#ofStored(miss, part, outcome);
+    if (outcome.kind === 'streaming') return this.#ofStreaming(miss, part, outcome);
+    if (outcome.kind === 'discarded') {
+      if (stripped) miss.discarded = leader ? outcome.why : 'inconclusive';
+      // Only the client's own response can tell whether the stored one is still right for it.
+      if (outcome.why !== 'inconclusive') miss.stale = undefined;
       return undefined;
     }
-    if (leader && wanted.stripped?.expected) miss.marker = comparisonIn(outcome);
-    switch (outcome.kind) {
-      case 'discarded':
-        if (leader) miss.discarded = outcome.why;
-        // Only the client's own response can tell whether the stored one is still right for it.
-        if (outcome.why !== 'inconclusive') miss.stale = undefined;
-        return undefined;
-      case 'stored':
-        return this.#ofStored(miss, joined, outcome);
-      case 'streaming':
-        return this.#ofStreaming(miss, joined, outcome);
-      case 'uncacheable':
-        return leader ? this.replyWithoutFill(miss, wanted, outcome) : undefined;
-      case 'failed':
-        // Some origins refuse a request by closing the connection. After a timeout, the client has waited long enough.
-        if (!leader && fill.isOwnRequest && outcome.error.code !== 'ORIGIN_TIMEOUT') return undefined;
-        return this.#ofFailure(miss, outcome);
-    }
+    if (outcome.kind === 'uncacheable' && leader) return this.#ofUncacheable(miss, wanted, outcome);
+    // An origin may refuse background requests, and the response to another client's range says nothing of the file.
+    const isTelling = outcome.kind === 'failed' ? !isOfCache(outcome.error) : outcome.why !== 'partial';
+    if (!isTelling || (!leader && fill.isOwnRequest)) return undefined;
+    miss.uncollapsed = true;
+    if (outcome.kind === 'uncacheable') return undefined;
+    const stale = this.staleAfter(miss, outcome.error);
+    return stale ?? (leader ? failureReply(outcome.error, this.#context.pop, miss.why) : undefined);
   }
 
-  /** Like `replyOf`, for the leader of a fetch that leaves nothing to store. */
-  async replyWithoutFill(miss: Miss, wanted: FillRequest, outcome: Unfilled): Promise<Reply | undefined> {
-    return outcome.kind === 'failed'
-      ? this.#ofFailure(miss, outcome)
-      : this.#ofUncacheable(miss, wanted, outcome);
-  }
-
-  /** Takes the response of the first fill after a lock timeout, if it arrives first and the request may share it. */
-  async #ofOverdue(miss: Miss, { fill: own, wanted }: Joined, fill: Fill): Promise<Reply | undefined> {
-    const { permit } = miss.exchange;
-    miss.overdue = undefined;
-    const isBusy = (outcome: FillOutcome) =>
-      outcome.kind === 'failed' && outcome.error.code === 'ORIGIN_BUSY';
-    const first = await Promise.race([
-      own.outcome.then((outcome) => (isBusy(outcome) ? fill.outcome : undefined)),
-      fill.outcome,
-    ]);
-    if (first?.kind !== 'streaming' || !first.isReusable || fill.waiters.signal.aborted) return undefined;
-    const joined = { fill, leader: false, wanted, whole: false, late: true };
-    if (fill.invalidated || !this.#mayShare(miss, joined, first)) return undefined;
-    fill.waiters.add(permit);
-    own.waiters.remove(permit);
-    void own.outcome.then((outcome) => outcome.kind === 'uncacheable' && outcome.response.body.destroy());
-    return this.#ofStreaming(miss, joined, first);
-  }
-
-  #ofStored(miss: Miss, joined: Joined, outcome: Of<'stored'>): Reply | undefined {
+  #ofStored(miss: Miss, joined: Part, outcome: Of<'stored'>): Reply | undefined {
     const { replica, how, personal } = outcome;
     const stored = this.#context.stored(replica, miss.exchange.resolved.site);
     const now = this.#context.deps.demand.now();
     if (!this.#mayUse(miss, joined, how, stored, now)) return undefined;
     const source = { why: miss.why, isCollapsed: !joined.leader, ...OBTAINED[how] };
+    const reply = this.#cache.storedReply(stored, source, now);
     return {
-      ...this.#cache.storedReply(stored, source, now),
+      ...reply,
+      fallback: async (error) => {
+        // The next attempt must not get the head whose body was at a failed peer.
+        this.#fills.withdraw(joined.fill);
+        return reply.fallback?.(error);
+      },
       personal: joined.leader && !joined.wanted.stripped ? personal : undefined,
       ended: (sent) => retainAfterRange(miss, joined, sent),
     };
   }
 
   /** Whether a request may use the replica with which its fill has ended. */
-  #mayUse(
-    miss: Miss,
-    joined: Joined,
-    how: Of<'stored'>['how'],
-    stored: StoredResponse,
-    now: number,
-  ): boolean {
+  #mayUse(miss: Miss, joined: Part, how: Of<'stored'>['how'], stored: StoredResponse, now: number): boolean {
     const { fill } = joined;
     const { index } = this.#context.deps;
     const { request } = miss.exchange;
@@ -215,7 +215,7 @@ export class Outcomes {
     return !needsOwn;
   }
 
-  async #ofStreaming(miss: Miss, joined: Joined, streaming: Streaming): Promise<Reply | undefined> {
+  async #ofStreaming(miss: Miss, joined: Part, streaming: Streaming): Promise<Reply | undefined> {
     const { exchange, why } = miss;
     const { fill, leader, wanted, whole } = joined;
     const { deps, pop } = this.#context;
@@ -235,6 +235,7 @@ export class Outcomes {
         size: length,
         whole: file ? undefined : body.whole(length),
         read: (start, end) => body.read(start, end),
+        follow: leader ? undefined : (start, end) => body.read(start, end, true),
         trailers: () => body.trailers,
       },
       source: whole
@@ -245,6 +246,7 @@ export class Outcomes {
             why,
             originStatus: isFromPeer ? undefined : streaming.originStatus,
             isStored: true,
+            isOfPass: wanted.crossed !== undefined,
             isCollapsed: !leader,
             isReusable,
             rule,
@@ -255,8 +257,8 @@ export class Outcomes {
       file,
       fallback: async (error) => {
         const failure = error === undefined ? undefined : coded(error);
-        if (failure && !isOfCache(failure)) return failureReply(failure, pop, why);
-        // The bytes that this request needs were discarded before it could read them.
+        if (failure && leader && !isOfCache(failure)) return failureReply(failure, pop, why);
+        // The request of another client has failed, or the bytes were discarded before this one could read them.
         this.#fills.withdraw(fill);
         return undefined;
       },
@@ -274,7 +276,7 @@ export class Outcomes {
   }
 
   /** Whether a collapsed request may use the response that is arriving for another one. */
-  #mayShare(miss: Miss, { fill, late }: Joined, streaming: Streaming): boolean {
+  #mayShare(miss: Miss, { fill, late, ordinal }: Part, streaming: Streaming): boolean {
     const { request } = miss.exchange;
     const now = this.#context.deps.demand.now();
     const head = { status: streaming.file ? 200 : streaming.status, headers: streaming.headers };
@@ -287,7 +289,10 @@ export class Outcomes {
       miss.uncollapsed = true;
       return false;
     }
-    if (!streaming.body.joinable || now - streaming.bornAt >= streaming.lifetimeMs) {
+    // The tags of the response were unknown when this request joined, perhaps after a purge of one.
+    const isPurged =
+      fill.ticket.ordinal < ordinal && this.#context.deps.index.purgedSince(fill.ticket, fill.tags);
+    if (isPurged || !streaming.body.joinable || now - streaming.bornAt >= streaming.lifetimeMs) {
       this.#fills.withdraw(fill);
       return false;
     }
@@ -305,9 +310,9 @@ export class Outcomes {
     const { response } = outcome;
     const record = this.#fills.records.edit(exchange.resolved.key16);
     const source = { why: miss.why, originStatus: response.status, detail: outcome.why, marker: miss.marker };
-    const size = isWithheld(outcome.why) ? undefined : rangeIn(response)?.size;
+    const size = rangeIn(response)?.size;
     const fits = size !== undefined && size <= this.#context.options.maxObjectBytes;
-    if (wanted.isRestored) exchange.request.restore();
+    if (wanted.crossed) return this.passAndRecord(exchange, response, source);
     if (wanted.ownRange) {
       if (fits && this.#fills.slicer.isStorable(wanted, response)) record.unsliced = 'fetch';
       else if (size !== undefined && !wanted.uncollapsed) record.unsliced = 'pass';
@@ -325,7 +330,7 @@ export class Outcomes {
       return undefined;
     }
     if (!isUnmodified(exchange.request, wanted, response))
-      return this.#passAndRecord(exchange, response, source);
+      return this.passAndRecord(exchange, response, source);
     discard(response);
     const fields = response.headers.filter(([name]) => name !== 'content-length');
     return { status: 304, fields, body: NO_BODY, source: { kind: 'pass', ...source } };
@@ -343,7 +348,7 @@ export class Outcomes {
   }
 
   /** Passes a response on and keeps the start of its body, because an uncacheable page may have cacheable parts. */
-  #passAndRecord(exchange: Exchange, response: OriginResponse, source: Omit<Source, 'kind'>): Reply {
+  passAndRecord(exchange: Exchange, response: OriginResponse, source: Omit<Source, 'kind'>): Reply {
     const { headers } = response;
     const { site, path } = exchange.resolved;
     const { signal } = exchange.permit;
@@ -376,15 +381,17 @@ export class Outcomes {
     return this.#cache.storedReply(stored, source, this.#context.deps.demand.now());
   }
 
-  #ofFailure({ exchange, stale, why }: Miss, { error }: Of<'failed'>): Reply | undefined {
-    // The request has joined a background fill that gave up without asking the origin.
-    if (error.code === 'CONTENT_UNCACHEABLE' || error.code === 'CONTENT_FENCED') return undefined;
-    const { stalePolicy, pop } = this.#context;
+  /** Returns the reply with a stale response after a failure of the origin, if the request may get one. */
+  staleAfter(
+    { exchange: { request, resolved }, stale }: Miss,
+    failure: PresageError | number,
+  ): Reply | undefined {
     // A purge, or a response from a peer, may have arrived during the failed request.
-    const held = heldAfterFailure(this.#context, exchange.resolved, exchange.request.lines, stale?.stored);
-    if (!held || !stalePolicy.allows(held, exchange.request.lines)) return failureReply(error, pop, why);
-    const { status } = error.data;
-    return this.staleIfErrorReply(held, error.code, typeof status === 'number' ? status : undefined);
+    const held = heldAfterFailure(this.#context, resolved, request.lines, stale?.stored);
+    if (!held || !this.#context.stalePolicy.allows(held, request.lines)) return undefined;
+    if (typeof failure === 'number') return this.staleIfErrorReply(held, 'ORIGIN_UNREACHABLE', failure);
+    const { status } = failure.data;
+    return this.staleIfErrorReply(held, failure.code, typeof status === 'number' ? status : undefined);
   }
 }
 
@@ -406,7 +413,7 @@ const isUnmodified = (
   evaluate(conditions, status, headers, receivedAt) === 'not-modified';
 
 /** Lets a fill continue after its client has got a range, because further ones will probably follow. */
-function retainAfterRange({ exchange }: Miss, { fill, wanted }: Joined, { status }: Sent): void {
+function retainAfterRange({ exchange }: Miss, { fill, wanted }: Part, { status }: Sent): void {
   if (status === 206 && !wanted.ownRange && !exchange.permit.signal.aborted) fill.waiters.retain();
 }
 

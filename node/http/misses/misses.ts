@@ -1,54 +1,69 @@
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import { isFailure } from '../../../protocol/core/origin-statuses.ts';
+import { bytesOf } from '../../../protocol/core/ports/extents.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import type { SlicedFile } from '../../../protocol/core/slices.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
 import type { Exchange } from '../admission/exchange.ts';
+import { ABANDONED } from '../admission/quotas.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache, Found } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Lookup, reuseOf, type Selected } from '../cache/lookup.ts';
 import { orElse, type Reply } from '../cache/reply.ts';
 import type { Forwarded } from '../cache/source.ts';
-import type { StoredResponse } from '../cache/stored-response.ts';
+import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import { failureReply } from '../delivery/errors.ts';
+import type { FillRequest, SharedRequest } from '../fills/fill.ts';
+import { fillFor } from '../fills/fill-request.ts';
+import type { Fills } from '../fills/fills.ts';
+import { detached, resolvedKey, sharedRequest, withoutUnkeyed } from '../fills/requests.ts';
+import type { SliceMisses } from '../fills/slices/slices.ts';
+import { MEASURED_MAX } from '../fills/stripped-responses.ts';
+import { isPassed, isUnlocked } from '../fills/url-records.ts';
+import { Cancellation } from '../messages/cancellation.ts';
+import { startOf } from '../origins/bodies.ts';
+import type { AffectedFills } from '../proxy/proxy.ts';
 import { forwardRead } from '../proxy/reads.ts';
-import { endToEnd } from '../semantics/fields.ts';
 import { isEventStream } from '../semantics/media-types.ts';
 import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
-import { NARROWING } from '../semantics/request-fields.ts';
 import { ifRangeMatches, preferredValidator } from '../semantics/validators.ts';
-import { unknownPartOf } from '../semantics/variants.ts';
-import { Fill, type FillRequest, withoutCookies, withoutUnkeyed } from './fill.ts';
-import { fillFor, isSolitary } from './fill-request.ts';
-import type { Fills } from './fills.ts';
+import { FACTS, unknownPartOf } from '../semantics/variants.ts';
+import { Crossings, isExpected, queueOf, speaksForAll } from './crossings.ts';
 import { Growth } from './growth.ts';
+import { MarkerKeeper } from './markers.ts';
 import { type Miss, Outcomes } from './outcomes.ts';
-import { isAsItCame, type MissPlan, planMiss } from './plan-miss.ts';
-import { clientRequest, detached, unchangedRequest } from './requests.ts';
-import type { Way } from './stripping.ts';
+import { narrowingOf, Passes } from './passes.ts';
+import { type MissPlan, planMiss } from './plan-miss.ts';
 
-// The path of a miss. To get a response for everyone, a cache removes a request's conditions, and lets it wait for
-// other requests. But only the response shows whether it can be shared. So a miss is a loop of attempts. Each attempt
-// is planned from the request and the record of its URL (`plan-miss.ts`), starts or joins a fill, and lets `outcomes.ts`
-// decide whether this client may use the result.
+// The path of a miss. Only a response shows whether it can be shared, so a miss is a loop of attempts. In each one,
+// `crossings.ts` chooses the lane. A personal request is passed on (`passes.ts`). A shared one is planned (`plan-miss.ts`),
+// starts or joins a fill, and lets `outcomes.ts` decide whether this client may use the result.
 //
 // A German client joins the fill of an English one, and the response has `Vary: Accept-Language`. Its first attempt
 // ends without a reply. The second collapses only with other German requests. `Miss` carries the state between
 // attempts.
 //
-// - After three attempts, the request is proxied.
 // - A request that must not be reshaped, such as one for an event stream, is proxied at once (`canFill`).
-// - A request that keeps unkeyed cookies never carries the validator of a stored response. Two users' files may have
-//   the same validator, so a 304 would prove nothing.
 // - Joining a fill is free. Only starting one counts against the miss rate of the client's network.
 
+/** Maximum number of attempts before a request is proxied. Each lane may take two for a wrong variant. */
+const ATTEMPTS_MAX = 4;
+/** The first state of a miss that asks no other PoP, and has been counted. */
+const DIRECT = { isDelayed: true, attempts: 0, askPeers: false, uncollapsed: false };
+
 /** Finds the reply to a GET or HEAD that the store cannot answer: from peers or the origin, shared with other requests. */
-export class Misses {
+export class Misses implements SliceMisses, AffectedFills {
   readonly growth: Growth;
   readonly #context: EdgeContext;
   readonly #cache: Cache;
   readonly #lookup: Lookup;
   readonly #fills: Fills;
   readonly #outcomes: Outcomes;
+  readonly #markers: MarkerKeeper;
+  readonly #crossings: Crossings;
+  readonly #passes: Passes;
   /** The first of each list of hanging origins that is being tested. */
   readonly #tested = new Set<string>();
 
@@ -57,7 +72,10 @@ export class Misses {
     this.#cache = cache;
     this.#lookup = lookup;
     this.#fills = fills;
-    this.#outcomes = new Outcomes(context, cache, fills);
+    this.#markers = new MarkerKeeper(context);
+    this.#crossings = new Crossings(context, fills.records, this.#markers);
+    this.#outcomes = new Outcomes(context, cache, fills, this.#markers);
+    this.#passes = new Passes(context, { cache, fills, markers: this.#markers, outcomes: this.#outcomes });
     this.growth = new Growth(context, fills.records, {
       find: (exchange) => this.#afterDelay(exchange),
       check: (exchange, stored) => this.#pastEnd(exchange, stored),
@@ -80,25 +98,95 @@ export class Misses {
     return this.#try({ exchange, why, stale, isDelayed, attempts: 0, askPeers: true, uncollapsed: false });
   }
 
-  /** Revalidates a stale response in the background. Never rejects. */
+  /** Whether a request that gets a stale response could also bring a fresh one. Otherwise it would get that for ever. */
+  canRevalidate(exchange: Exchange, { stored }: Selected): boolean {
+    const { request, resolved } = exchange;
+    if (request.directives.has('no-store')) return false;
+    if (request.lane !== 'personal') return true;
+    if (request.hasAuthorization || request.lines(FACTS.unknown).length > 0)
+      return stored.isParticular || speaksForAll(request, this.#crossings.unchanged(exchange));
+    return !this.#fills.records.get(resolved.key16).notReusable?.has(queueOf(request));
+  }
+
+  /** Revalidates a stale response in the background. Never rejects: the origin client counts failures. */
   async revalidate(exchange: Exchange, stale: Selected): Promise<void> {
     const { stored } = stale;
-    const { isParticular, headers, names, clearance } = stored;
-    const own = clientRequest(this.#context, exchange);
-    // The client has got the response for requests without its cookies and unknown headers, so that is the one to renew.
-    const outgoing = withoutCookies(isParticular ? own : withoutUnkeyed(own, headers), names);
-    const details = { stored, clearance, staleIfError: this.#context.stalePolicy.allows(stored) };
-    // The origin client counts failures, and the next request tries again.
-    await this.#fills.complete(fillFor('revalidation', detached(outgoing), details)).catch(() => undefined);
+    const signal = new Cancellation();
+    const { permit } = exchange;
+    const own = {
+      ...exchange,
+      interim: () => undefined,
+      permit: { ...permit, signal, received: () => undefined },
+    };
+    const miss: Miss = { ...DIRECT, exchange: own, why: 'stale', stale, isBackground: true };
+    try {
+      const sent = await this.#crossings.requestOf(own, stored);
+      if (sent.lane === 'personal') {
+        const reply = await this.#passes.attempt(miss, sent);
+        // A marker may need the whole body, and the store does.
+        if (reply?.body.isPassed) await startOf(bytesOf(reply.body.read()), MEASURED_MAX + 1);
+        else if (reply?.source.isStored) for await (const _ of reply.body.read());
+        return;
+      }
+      const outgoing = stored.isParticular ? sent : withoutUnkeyed(sent, stored.headers);
+      const details = {
+        stored,
+        clearance: stored.clearance,
+        staleIfError: this.#context.stalePolicy.allows(stored),
+      };
+      const renewed = await this.#fills.complete(fillFor('revalidation', detached(outgoing), details));
+      if (!renewed && sent.stripped) this.#markers.discarded(sent.resolved, sent.stripped, 'different');
+    } catch {
+      // The next request tries again.
+    } finally {
+      signal.abort(ABANDONED);
+    }
+  }
+
+  async passUnlessCrossing(
+    exchange: Exchange,
+    { fields }: Reply,
+    file: SlicedFile,
+  ): Promise<Reply | undefined> {
+    const miss: Miss = {
+      ...DIRECT,
+      exchange,
+      why: 'partial',
+      stale: undefined,
+      lacksSlices: true,
+      isDelayed: false,
+    };
+    while (!(await this.#crossings.fillsSlices(exchange, fields, file))) {
+      const reply = await this.#passes.attempt(miss, this.#crossings.unchanged(exchange));
+      if (reply) return reply;
+      miss.uncollapsed = true;
+    }
+    return undefined;
+  }
+
+  invalidate(site: Site, name: Pick<Replica, 'key' | 'key16'>): void {
+    this.#fills.invalidate(name.key16);
+    this.#markers.end(resolvedKey(site, name));
+  }
+
+  storePosted(exchange: Exchange, fetched: Fetched): void {
+    const request = fillFor('passed', {
+      ...detached(sharedRequest(this.#context, exchange)),
+      uncollapsed: true,
+    });
+    const cancel = () => fetched.response.body.destroy();
+    void this.#fills
+      .adopt(request, fetched, cancel)
+      .outcome.then(({ kind }) => kind === 'streaming' || cancel());
   }
 
   /** Revalidates a response with the client's own range. That costs the origin no more than the client would. */
   async #pastEnd(exchange: Exchange, stored: StoredResponse | undefined): Promise<Reply> {
     const stale = stored && { stored, validity: this.#context.deps.index.validity(stored.replica) };
     const why = 'partial';
-    if (!canFill(exchange.request, undefined)) return this.#forward(exchange, why, undefined);
-    const how = { isDelayed: true, isPastEnd: true, attempts: 0, askPeers: false, uncollapsed: false };
-    return this.#try({ exchange, why, stale, ...how });
+    if (exchange.request.lane === 'personal' || !canFill(exchange.request, undefined))
+      return this.#forward(exchange, why, undefined);
+    return this.#try({ ...DIRECT, exchange, why, stale, isPastEnd: true });
   }
 
   /** Serves a stale response at once if a fetch would probably time out. One request at a time tests the origin. */
@@ -165,20 +253,27 @@ export class Misses {
     const { request, resolved } = miss.exchange;
     const ending = miss.stale ? undefined : this.#fills.ending(resolved.key16);
     if (!ending) return undefined;
+    const record = this.#fills.records.get(resolved.key16);
     const isParticular =
-      this.#fills.cacheability.skipsCollapsing({ resolved, lines: request.lines }) ||
-      this.#fills.varyNamesOf(resolved.key16).length > 0 ||
+      request.lane === 'personal' ||
+      isUnlocked(record, '') ||
+      record.varyNames?.length ||
       !request.directives.empty;
     if (!isParticular) return undefined;
-    return ending.done.then(() => {
-      miss.stale = this.#lookup.select(resolved, request.lines);
-      const now = this.#context.deps.demand.now();
-      if (!miss.stale || reuseOf(miss.stale, request, now) !== 'fresh') return undefined;
-      return this.#cache.storedReply(miss.stale.stored, { kind: 'hit' }, now);
-    });
+    return ending.done.then(() => this.#hit(miss));
   }
 
-  /** Starts or joins one fill. Returns `undefined` if the request cannot use its outcome. */
+  /** Looks for a response that has been stored since the lookup. */
+  #hit(miss: Miss): Reply | undefined {
+    const { request, resolved } = miss.exchange;
+    const now = this.#context.deps.demand.now();
+    miss.stale = this.#lookup.select(resolved, request.lines);
+    if (!miss.stale || miss.stale.stored.isUnconfirmed || reuseOf(miss.stale, request, now) !== 'fresh')
+      return undefined;
+    return this.#cache.storedReply(miss.stale.stored, { kind: 'hit' }, now);
+  }
+
+  /** Makes one pass, or starts or joins one fill. Returns `undefined` if the request cannot use its outcome. */
   async #attempt(miss: Miss): Promise<Reply | undefined> {
     const { exchange, why } = miss;
     const { permit } = exchange;
@@ -186,21 +281,43 @@ export class Misses {
     // The last attempt may have brought a stale response from a peer.
     const meanwhile = miss.attempts > 0 && miss.stale && this.#whileOriginHangs(exchange, miss.stale);
     if (meanwhile) return meanwhile;
-    const way = await this.#wayOf(miss);
-    const plan = this.#plan(miss, way);
+    if (miss.attempts++ >= ATTEMPTS_MAX) return this.#forward(exchange, why, undefined);
+    const sent =
+      miss.discarded || this.#isUnshareable(miss)
+        ? this.#crossings.unchanged(exchange)
+        : await this.#crossings.requestOf(exchange, miss.stale?.stored);
+    if (sent.lane === 'personal') {
+      if (exchange.request.method === 'HEAD') return this.#forward(exchange, why, miss.stale?.stored);
+      // The pass for which the request has waited may have renewed its response.
+      return (await this.#passes.attempt(miss, sent)) ?? (miss.discarded ? undefined : this.#hit(miss));
+    }
+    const plan = this.#plan(miss, sent);
     if (plan === 'proxy') return this.#forward(exchange, why, undefined);
-    miss.attempts += 1;
-    const wanted = this.#fillFor(miss, way, plan);
+    const wanted = this.#fillFor(miss, sent, plan);
     const delay =
-      miss.isDelayed || miss.discarded || this.#fills.isRunning(wanted) ? undefined : permit.beforeFetch();
+      miss.isDelayed || (plan.collapses && this.#fills.find(wanted)) ? undefined : permit.beforeFetch();
     if (delay) return delay.then(() => this.#afterDelay(exchange));
-    if (permit.signal.aborted) throw permit.signal.reason;
-    if (miss.overdue || !isSolitary(wanted))
-      return this.#outcomes.replyOf(miss, wanted, this.#fills.join(wanted));
-    const result = await this.#fills.fetchAlone(wanted);
-    return result instanceof Fill
-      ? this.#outcomes.replyOf(miss, wanted, { fill: result, leader: true })
-      : this.#outcomes.replyWithoutFill(miss, wanted, result);
+    permit.signal.throwIfAborted();
+    const joined = this.#fills.join(wanted);
+    return this.#outcomes.replyOf(miss, wanted, joined, this.#fills.share(wanted, joined));
+  }
+
+  /** Whether an anonymous request is passed on as it came, because its URL has just had an unstorable response. */
+  #isUnshareable({ exchange: { request, resolved, child }, stale }: Miss): boolean {
+    const { clock, fetchTimes } = this.#context.deps;
+    if (
+      stale ||
+      child ||
+      request.lane === 'personal' ||
+      request.lane === 'authorized' ||
+      request.range !== undefined
+    )
+      return false;
+    // A PoP that cannot reach the origin needs a parent, and so a fill.
+    return (
+      isPassed(this.#fills.records.get(resolved.key16), '', clock.monotonic()) &&
+      !fetchTimes.isFailing(resolved.site.id)
+    );
   }
 
   /** Throws `CONTENT_UNCACHEABLE` if a child must add its client's cookies, or would have no use for the response. */
@@ -218,56 +335,50 @@ export class Misses {
     return orElse(found.reply, () => this.fetch(exchange, { why: found.why }, true));
   }
 
-  async #wayOf({ exchange, stale, discarded, uncollapsed, isPastEnd }: Miss): Promise<Way> {
-    if (exchange.child) return exchange.child.stripped ?? 'keyed';
-    if (discarded) return 'unchanged';
-    const way = await this.#fills.stripping.wayOf(
-      exchange,
-      stale?.stored,
-      this.#fills.varyNamesOf(exchange.resolved.key16),
-    );
-    return (uncollapsed || isPastEnd) && way !== 'keyed' ? 'alone' : way;
-  }
-
-  #plan(miss: Miss, way: Way): MissPlan | 'proxy' {
+  #plan(miss: Miss, { lines, stripped }: SharedRequest): MissPlan | 'proxy' {
     const { request, resolved } = miss.exchange;
-    const { records, cacheability } = this.#fills;
-    const stored = miss.stale?.stored;
+    const { records } = this.#fills;
+    const held = miss.stale?.stored;
+    // A 304 for another response than the marker expects would skip the comparison.
+    const stored =
+      held &&
+      isExpected(stripped, {
+        status: held.status,
+        headers: held.headers,
+        length: (held.file ?? held.replica).size,
+      })
+        ? held
+        : undefined;
     return planMiss(
       {
         method: request.method,
         range: miss.isPastEnd ? 'past-end' : request.range === undefined ? 'none' : 'some',
         isConditional: request.conditional,
-        hasAuthorization: request.hasAuthorization,
-        hasNoStore: request.directives.has('no-store'),
-        unknownPart: unknownPartOf(request.lines),
-        way,
-        stale: stored && { lifetimeMs: stored.lifetimeMs, showsEachChange: showsEachChange(stored) },
-        resemblesPersonal: cacheability.resemblesPersonal(resolved),
-        attempts: miss.attempts,
+        unknownPart: unknownPartOf(lines),
+        isStripped: stripped !== undefined,
+        stale: stored && { showsEachChange: showsEachChange(stored) },
         needsOwn: miss.uncollapsed,
-        hasAskedPeers: !miss.askPeers || miss.discarded !== undefined,
+        hasAskedPeers: !miss.askPeers || held !== undefined,
       },
       records.get(resolved.key16),
       this.#context.deps.clock.monotonic(),
     );
   }
 
-  #fillFor({ exchange, stale, discarded }: Miss, way: Way, plan: MissPlan): FillRequest {
-    const { request, interim } = exchange;
-    const stripped = typeof way === 'object' ? way : undefined;
-    const whole = (isAsItCame(way) ? unchangedRequest : clientRequest)(this.#context, exchange);
-    const outgoing = { ...(stripped ? withoutCookies(whole) : whole), uncollapsed: !plan.collapses };
-    const wanted = fillFor(plan.purpose, outgoing, {
+  #fillFor({ exchange, stale }: Miss, sent: SharedRequest, plan: MissPlan): FillRequest {
+    const { request, resolved, interim } = exchange;
+    const wanted = fillFor(plan.purpose, plan.collapses ? sent : { ...sent, uncollapsed: true }, {
       stored: plan.revalidates ? stale?.stored : undefined,
       staleIfError: this.#context.stalePolicy.allows(stale?.stored, request.lines),
       skipsPeers: !plan.asksPeers,
       interim,
-      stripped,
-      isAfterRefusal: discarded === 'refused',
+      // A parent could not store the response either, and a stream would end with that PoP.
+      isDirect:
+        !plan.asksPeers ||
+        (resolved.site.shield !== 'home' && this.#fills.cacheability.isUnstorablePath(resolved)),
     });
     if (!plan.isNarrowed) return wanted;
-    const narrowing = endToEnd(request.raw).filter(([name]) => NARROWING.has(name));
+    const narrowing = narrowingOf(request);
     return request.range === undefined
       ? { ...wanted, headers: [...wanted.headers, ...narrowing] }
       : { ...wanted, ownRange: narrowing };
@@ -285,12 +396,11 @@ function showsEachChange({ headers, bornAt }: StoredResponse): boolean {
  * a signature may cover conditions and ranges, and only the origin can tell whether If-Match holds for a personal response.
  */
 function canFill(request: EdgeRequest, stale: Selected | undefined): boolean {
-  const { method, lines, hasAuthorization, conditional, conditions, range } = request;
+  const { method, lines, conditions, range } = request;
   if (method === 'HEAD' && !resolvesTag(request)) return false;
   if (isEventStream(lines('accept')[0]) || request.signsNarrowing) return false;
   // The first range of a file reaches the origin with its conditions.
   if (range !== undefined && !stale) return true;
-  if (hasAuthorization) return !conditional && range === undefined;
   return (
     stale !== undefined || (conditions.ifMatch === undefined && conditions.ifUnmodifiedSince === undefined)
   );

@@ -1,5 +1,4 @@
 import { createCipheriv, createHash, type Hash, randomBytes } from 'node:crypto';
-import { PresageError } from '../../../protocol/core/errors.ts';
 import { Extent, type ExtentDigest, type Piece } from '../../../protocol/core/ports/extents.ts';
 import type { ByteRange } from '../semantics/ranges.ts';
 
@@ -58,29 +57,6 @@ export class BodyChecksum {
     this.#mac.setAAD(Buffer.from(digest.hash, 'hex'));
     this.#hashed.push({ start: this.#length, end: this.#length + digest.length });
     this.#length += digest.length;
-  }
-
-  /**
-   * Yields what follows these bytes in another body, and passes its start to `skipped`. Throws `ORIGIN_CHANGED` if it
-   * begins with other bytes. Call it once, and add nothing afterwards.
-   */
-  async *skippedIn<Bytes extends Uint8Array>(
-    body: AsyncIterable<Bytes>,
-    skipped?: (piece: Uint8Array) => unknown,
-  ): AsyncGenerator<Bytes> {
-    let left = this.length;
-    const other = this.comparison();
-    for await (const piece of body) {
-      const known = piece.subarray(0, left);
-      if (known.length > 0) {
-        other.add(known);
-        await skipped?.(known);
-        left -= known.length;
-        if (left === 0 && !other.isEqual()) throw new PresageError('ORIGIN_CHANGED');
-      }
-      if (known.length < piece.length) yield piece.subarray(known.length) as Bytes;
-    }
-    if (left > 0) throw new PresageError('ORIGIN_CHANGED');
   }
 
   /** Returns a check whether another body starts with the same bytes. Call it once, and add nothing afterwards. */

@@ -6,10 +6,11 @@ import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
+import type { GrowthChecks } from '../fills/url-records.ts';
+import { growingSizeOf, type UrlRecords } from '../fills/url-records.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { parseRanges, reachesPast } from '../semantics/ranges.ts';
 import { rangesOf, rangesToSend } from '../semantics/requested-ranges.ts';
-import { type GrowthChecks, growingSizeOf, type UrlRecords } from './url-records.ts';
 
 /** Checks of one file at the origin. Any client can cause them. */
 const CHECKS = { perSecond: 1, burst: 4 };

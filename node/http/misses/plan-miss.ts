@@ -1,28 +1,21 @@
 import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
-import type { Purpose } from './purposes.ts';
-import type { Way } from './stripping.ts';
-import { growingSizeOf, isHitForMiss, isPassed, type UrlRecord } from './url-records.ts';
+import type { Purpose } from '../fills/purposes.ts';
+import type { UrlRecord } from '../fills/url-records.ts';
+import { growingSizeOf, isPassed, isUnlocked } from '../fills/url-records.ts';
 
-/** Maximum number of fills that a request tries before it is proxied. */
-const ATTEMPTS_MAX = 3;
-
-/** A request that the store cannot answer, and what its earlier attempts have shown. */
+/** A shared request that the store cannot answer, and what its earlier attempts have shown. */
 export interface MissedRequest {
   readonly method: string;
   /** `past-end` reaches beyond the known size of the file. */
   readonly range: 'none' | 'some' | 'past-end';
   readonly isConditional: boolean;
-  readonly hasAuthorization: boolean;
-  readonly hasNoStore: boolean;
   /** See `unknownPartOf`. */
   readonly unknownPart: string;
-  readonly way: Way;
-  /** The stored response that it selects. Last-Modified does not show a change within its second. */
-  readonly stale: { readonly lifetimeMs: number; readonly showsEachChange: boolean } | undefined;
-  /** Whether similar URLs had no reusable responses. */
-  readonly resemblesPersonal: boolean;
-  readonly attempts: number;
-  /** Whether a shared fill was too slow or too old for it. */
+  /** Whether it has lost its cookies, so that only a storable response is of use. */
+  readonly isStripped: boolean;
+  /** The stored response that it may revalidate. Last-Modified does not show a change within its second. */
+  readonly stale: { readonly showsEachChange: boolean } | undefined;
+  /** Whether a shared fill has had no response for it. */
   readonly needsOwn: boolean;
   /** Whether other PoPs have had their chance. */
   readonly hasAskedPeers: boolean;
@@ -43,14 +36,13 @@ export interface MissPlan {
 
 /** Plans one attempt. `proxy` passes the request on as it came, without a fill. `now` is monotonic ms. */
 export function planMiss(request: MissedRequest, record: UrlRecord, now: number): MissPlan | 'proxy' {
-  const { method, range, isConditional, unknownPart, way, stale, attempts } = request;
-  if (attempts >= ATTEMPTS_MAX) return 'proxy';
+  const { method, range, isConditional, unknownPart, isStripped, stale } = request;
   if ((isConditional || range !== 'none') && !stale && isPassed(record, unknownPart, now)) return 'proxy';
   const whole: MissPlan = {
     purpose: 'client',
-    collapses: mayCollapse(request, record, now),
+    collapses: !request.needsOwn && !isUnlocked(record, unknownPart),
     asksPeers: mayAskPeers(request, record, now),
-    revalidates: mayRevalidate(request),
+    revalidates: stale !== undefined,
     isNarrowed: false,
   };
   if (method === 'HEAD') return { ...whole, purpose: 'resolution' };
@@ -60,7 +52,7 @@ export function planMiss(request: MissedRequest, record: UrlRecord, now: number)
   }
   if (whole.revalidates) return whole;
   if (range === 'some') {
-    if (takesWhole(request, record, now)) return whole;
+    if (takesWhole(record, now)) return whole;
     return {
       ...whole,
       purpose: 'range',
@@ -69,37 +61,19 @@ export function planMiss(request: MissedRequest, record: UrlRecord, now: number)
     };
   }
   // Conditions are removed only to get a response for the store. A poll may use them as its position.
-  const isForStore = typeof way === 'object' || (way === 'keyed' && !isHitForMiss(record, '', now));
+  const isForStore = isStripped || !isUnlocked(record, '');
   return isConditional && !isForStore ? { ...whole, collapses: false, isNarrowed: true } : whole;
 }
 
-/** Whether the origin gets the cookies and parameters that keep a response from the store. */
-export const isAsItCame = (way: Way): boolean => way === 'unchanged' || way === 'alone';
-
-const isForItself = ({ hasAuthorization, hasNoStore }: MissedRequest): boolean =>
-  hasAuthorization || hasNoStore;
-
-function mayCollapse(request: MissedRequest, record: UrlRecord, now: number): boolean {
-  if (isForItself(request) || request.needsOwn || request.way === 'alone') return false;
-  return !request.resemblesPersonal && !isHitForMiss(record, request.unknownPart, now);
-}
-
 function mayAskPeers(request: MissedRequest, record: UrlRecord, now: number): boolean {
-  if (isForItself(request) || request.needsOwn || request.hasAskedPeers || request.stale) return false;
+  if (request.needsOwn || request.hasAskedPeers || request.stale) return false;
   // Their replicas would be older than what this PoP has just seen.
   return (
     !growingSizeOf(record, now) && !isPassed(record, '', now) && !isPassed(record, request.unknownPart, now)
   );
 }
 
-/** A 304 does not prove that this client would get the body that another one has got. */
-function mayRevalidate({ stale, way, hasAuthorization }: MissedRequest): boolean {
-  if (!stale || isAsItCame(way) || (typeof way === 'object' && way.expected)) return false;
-  return !hasAuthorization || stale.lifetimeMs > 0;
-}
-
 /** Whether a range fetches all of a file that cannot be sliced. One that keeps growing would be fetched again and again. */
-function takesWhole(request: MissedRequest, record: UrlRecord, now: number): boolean {
-  if (record.unsliced !== 'fetch' || isForItself(request) || isAsItCame(request.way)) return false;
-  return (growingSizeOf(record, now) ?? 0) <= SLICE_BYTES;
+function takesWhole(record: UrlRecord, now: number): boolean {
+  return record.unsliced === 'fetch' && (growingSizeOf(record, now) ?? 0) <= SLICE_BYTES;
 }

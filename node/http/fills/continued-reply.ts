@@ -1,0 +1,154 @@
+import type { Piece } from '../../../protocol/core/ports/extents.ts';
+import { atMost } from '../../../protocol/core/ports/waiting.ts';
+import { fileKeyOf } from '../../../protocol/core/slices.ts';
+import type { Exchange } from '../admission/exchange.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Reply } from '../cache/reply.ts';
+import { readThrough } from '../cache/reply.ts';
+import type { OriginBody } from '../messages/origin-body.ts';
+import { BodyChecksum } from '../origins/body-checksum.ts';
+import type { BodyOffer, Sources } from '../origins/body-reader.ts';
+import { BodyReader, forwardOnly } from '../origins/body-reader.ts';
+import type { OriginResponse } from '../origins/origin.ts';
+import { underRules } from '../proxy/origin-request.ts';
+import type { Fields } from '../semantics/fields.ts';
+import { codingOf, firstOf, withoutFields } from '../semantics/fields.ts';
+import { ADDRESS_FIELD } from '../semantics/request-fields.ts';
+import { ifRangeMatches, preferredValidator } from '../semantics/validators.ts';
+import { sharedRequest, unchangedRequest } from './requests.ts';
+
+// The sources from which a client's reply continues (`origins/body-reader.ts`). First the request takes the path of a miss
+// again, where it collapses with those of the other readers, and finds the remaining peers. Then it asks the origin.
+
+/** Times that a reply takes the path of a miss again. */
+const MISSES_MAX = 2;
+
+/** Whether a response has bytes that any client may get. */
+export function isShareablePart(context: EdgeContext, resolved: Resolved, response: OriginResponse): boolean {
+  const { refusal, names } = context.policyOfWhole({ ...resolved, key: fileKeyOf(resolved.key) }, response);
+  // After If-Range, a 206 may lack the date or the type from which its file has its lifetime.
+  const lacksFields =
+    refusal === 'freshness' &&
+    response.status === 206 &&
+    (context.options.heuristic ?? resolved.effectiveRules.forResponse) !== undefined &&
+    firstOf(response.headers, 'content-type') === undefined;
+  return (!refusal || lacksFields) && !names.includes(ADDRESS_FIELD);
+}
+
+/**
+ * Returns the origin as the last source of a reply. The missing part of shared bytes is requested without personal headers.
+ * Any other request goes as the client sent it. Nothing is stored.
+ */
+export function originAsSource(
+  context: EdgeContext,
+  exchange: Exchange,
+  first: BodyOffer<Piece>,
+): Required<Pick<Sources<Piece>, 'next' | 'pause'>> {
+  const { request, resolved, permit } = exchange;
+  const { clock, origin } = context.deps;
+  async function* counted(body: OriginBody): AsyncGenerator<Buffer> {
+    for await (const piece of body) {
+      await permit.received(piece.length);
+      yield piece;
+    }
+  }
+  return {
+    async pause(ms, totalMs) {
+      // The client's connection would be closed in the meantime.
+      if (totalMs >= context.options.clientTimeoutMs || permit.signal.aborted) return false;
+      await atMost(clock, ms, new Promise<void>((left) => permit.signal.addEventListener('abort', left)));
+      return true;
+    },
+    async next(range) {
+      await permit.beforeFetch();
+      const isShared = request.lane !== 'personal' || (range.length > 0 && first.readers() === 'all');
+      const sent = isShared ? sharedRequest(context, exchange) : unchangedRequest(context, exchange);
+      const headers: Fields = [
+        ...withoutFields(sent.headers, 'accept-encoding'),
+        ...(sent.lane === 'personal' ? [] : sent.credentials),
+        ['accept-encoding', codingOf(first.headers)],
+        ...range,
+      ];
+      const { network, signal } = permit;
+      const response = await origin.fetch({
+        ...underRules(resolved, sent.path, headers),
+        method: 'GET',
+        isPassed: true,
+        network,
+        signal,
+      });
+      return {
+        ...response,
+        readers: () => (isShared && isShareablePart(context, resolved, response) ? 'all' : 'client'),
+        read: forwardOnly(counted(response.body), response.length),
+        close: () => response.body.destroy(),
+      };
+    },
+  };
+}
+
+function offerOf({ deps }: EdgeContext, { status, fields, body, source }: Reply): BodyOffer<Piece> {
+  const replica = source.stored?.replica;
+  const length = body.size ?? (Number(firstOf(fields, 'content-length')) || undefined);
+  return {
+    status,
+    headers: fields,
+    length,
+    receivedAt: deps.clock.now(),
+    hash: source.stored?.file ? undefined : replica?.content,
+    readers() {
+      if (replica && !deps.index.isTrusted(replica)) return undefined;
+      return body.isPassed || source.isOfPass || source.stored?.isParticular ? 'client' : 'all';
+    },
+    read: body.isPassed
+      ? forwardOnly(body.read(), length)
+      : (start, end, hasChoice) =>
+          hasChoice && body.follow ? body.follow(start, end) : body.read(start, end),
+  };
+}
+
+/** Returns a reply that outlives the source of its body. `replace` takes the path of a miss after a reply has failed. */
+export function continuedReply(
+  context: EdgeContext,
+  exchange: Exchange,
+  first: Reply,
+  replace: (failed: Reply, error: unknown) => Promise<Reply>,
+): Reply {
+  const { body, source, status, file, fields } = first;
+  if (!source.isStored || status !== 200 || file || body.whole) return first;
+  const size = body.size ?? Number.POSITIVE_INFINITY;
+
+  async function* read(start = 0, end = size): AsyncGenerator<Piece> {
+    const offer = offerOf(context, first);
+    const origin = originAsSource(context, exchange, offer);
+    let [last, misses, hasBegun] = [first, 0, false];
+    const sources: Sources<Piece> = {
+      pause: (ms, totalMs) => origin.pause(misses < MISSES_MAX ? 0 : ms, totalMs),
+      // Before the first byte, any other reply can take over. A client whose own request has failed gets that failure.
+      mayContinue: ({ code }) =>
+        hasBegun && (source.isCollapsed === true || !code.startsWith('ORIGIN_') || misses > 0),
+      async next(range, failure) {
+        if (misses++ >= MISSES_MAX || !last.fallback || failure.code === 'ORIGIN_CHANGED')
+          return origin.next(range, failure);
+        last = await replace(last, failure);
+        if (last.source.stored) exchange.child?.reads(last.source.stored.replica);
+        return offerOf(context, last);
+      },
+    };
+    // A client could join a range with others that it has, so equal bytes prove nothing about a range.
+    const isStrong =
+      body.size !== undefined && ifRangeMatches(preferredValidator(fields) ?? '', fields, offer.receivedAt);
+    const isCompared = end - start === size && (source.stored || (source.isCollapsed && !isStrong));
+    for await (const piece of new BodyReader(
+      offer,
+      { start, end },
+      sources,
+      isCompared ? new BodyChecksum() : undefined,
+    ).read()) {
+      hasBegun = true;
+      yield piece;
+    }
+  }
+  return { ...first, body: readThrough(body, read) };
+}

@@ -1,0 +1,108 @@
+import { codeOf } from '../../../protocol/core/errors.ts';
+import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
+import type { FetchTicket } from '../../../protocol/core/replica.ts';
+import { asksAlike } from '../../../protocol/sites/periods.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
+import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
+import { underRules } from '../proxy/origin-request.ts';
+import type { Fields } from '../semantics/fields.ts';
+import { namedHashOf } from '../semantics/named-content.ts';
+import { withImpliedVary, withRuledVary } from '../semantics/variants.ts';
+import type { UpstreamRequest } from './fill.ts';
+
+/** No rules have this config hash, so a response with it is neither stored nor shared. */
+const FORMER_CONFIG = 'former';
+
+/** Records the purges that are applied now, and the rules that shape a request. */
+export function ticketFor(context: EdgeContext, resolved: Resolved): FetchTicket {
+  const { key, key16, site, effectiveRules } = resolved;
+  return context.deps.index.begin(
+    key,
+    key16,
+    site.id,
+    isBeforeMove(context, resolved) ? FORMER_CONFIG : effectiveRules.configHash,
+  );
+}
+
+/** Whether the site has moved since a request began. It still goes to the old origin, so its response must not be stored. */
+export const isBeforeMove = ({ deps }: EdgeContext, { site, name }: Resolved): boolean =>
+  !asksAlike(site, deps.site(name) ?? site);
+
+export interface Sending
+  extends Pick<
+    OriginRequest,
+    'method' | 'fills' | 'isPassed' | 'isDispensable' | 'signal' | 'queued' | 'interim'
+  > {
+  readonly ticket: FetchTicket;
+  /** The response that is revalidated. */
+  readonly stored: StoredResponse | undefined;
+}
+
+/** Sends a fill or a pass from this PoP to the origin, with further `fields`, and measures it. Throws `ORIGIN_*`. */
+export async function fetchDirectly(
+  { deps }: EdgeContext,
+  request: UpstreamRequest,
+  fields: Fields,
+  how: Sending,
+): Promise<Fetched> {
+  const { demand, origin, clock, fetchTimes, cluster } = deps;
+  const { resolved, path, requester, headers } = request;
+  const { site, effectiveRules } = resolved;
+  const [requestedAt, startedAt] = [demand.now(), clock.monotonic()];
+  const ruled = underRules(resolved, path, fields.length > 0 ? [...headers, ...fields] : headers);
+  try {
+    const response = await origin.fetch({
+      site,
+      host: ruled.host,
+      settings: effectiveRules.settings,
+      path: ruled.path,
+      headers: isRegistryContent(resolved) ? uncoded(ruled.headers) : ruled.headers,
+      method: how.method,
+      fills: how.fills,
+      isPassed: how.isPassed,
+      network: requester.network,
+      isDispensable: how.isDispensable,
+      signal: how.signal,
+      queued: how.queued,
+      interim: how.interim,
+    });
+    const ms = clock.monotonic() - startedAt;
+    // A refusal comes quickly, and would make the refused PoP the nearest.
+    if (!isRefusal(response.status)) fetchTimes.firstByte(site.id, ms);
+    // A PoP that ranks late for its first handshake would use a parent, and so never measure a warm connection.
+    cluster?.parents?.measured(site.id, response.status, response.firstByteMs ?? ms);
+    return {
+      ticket: how.ticket,
+      response: keyed(request, response, how.stored),
+      requestedAt,
+      receivedAt: demand.now(),
+    };
+  } catch (error) {
+    if (codeOf(error) === 'ORIGIN_TIMEOUT')
+      cluster?.parents?.measured(site.id, 504, clock.monotonic() - startedAt);
+    throw error;
+  }
+}
+
+const isRegistryContent = ({ effectiveRules, key }: Resolved): boolean =>
+  effectiveRules.settings.originAuth?.kind === 'registry' && namedHashOf(key) !== undefined;
+
+/** A large layer that a proxy compresses once more could not be checked, and so not be stored. */
+const uncoded = (headers: Fields): Fields =>
+  headers.map(([name, value]) => [name, name === 'accept-encoding' ? 'identity' : value]);
+
+/** Adds the Vary that the rules and the request imply. */
+export function keyed(
+  { resolved, headers }: UpstreamRequest,
+  response: OriginResponse,
+  stored?: StoredResponse,
+): OriginResponse {
+  const varied = withImpliedVary(
+    withRuledVary(response, resolved.effectiveRules.settings.key),
+    headers,
+    stored?.headers,
+  );
+  return varied === response.headers ? response : { ...response, headers: varied };
+}

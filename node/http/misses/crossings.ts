@@ -1,0 +1,197 @@
+import type { Observed } from '../../../protocol/core/fingerprint.ts';
+import { matchesMarker } from '../../../protocol/core/fingerprint.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
+import type { SlicedFile } from '../../../protocol/core/slices.ts';
+import type { Stripped } from '../../../protocol/replication/parent-messages.ts';
+import type { Exchange } from '../admission/exchange.ts';
+import type { EdgeRequest } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { StoredResponse } from '../cache/stored-response.ts';
+import type { PersonalRequest, SharedRequest } from '../fills/fill.ts';
+import { clientRequest, sharedRequest, unchangedRequest, withoutCookies } from '../fills/requests.ts';
+import { stripsCookies } from '../fills/stripped-responses.ts';
+import { isUnlocked, type UrlRecords } from '../fills/url-records.ts';
+import type { CachePolicy, NotStored } from '../semantics/cache-policy.ts';
+import { hasUnkeyedCookies, isWithheld, whyNotStored } from '../semantics/cache-policy.ts';
+import type { Fields } from '../semantics/fields.ts';
+import { firstOf } from '../semantics/fields.ts';
+import { ADDRESS_FIELD } from '../semantics/request-fields.ts';
+import {
+  FACTS,
+  hasPersonalCookies,
+  keyedNames,
+  personalOf,
+  unknownPartOf,
+  variantFor,
+} from '../semantics/variants.ts';
+import type { MarkerKeeper } from './markers.ts';
+
+// All crossings between the personal and the anonymous lane (`admission/lane.ts`). Without one, a personal request only
+// reads what is stored, or is passed on, and no other client sees its response.
+//
+// 1. A request loses its cookies, under `stripCookies` or after a marker (`markers.ts`).
+// 2. A passed 200 enters the store, whole and with its own head, as in nginx. Its request had only cookies that count
+//    visits. Or it had only Authorization, and the response itself says `public` or `s-maxage`.
+// 3. A response is kept, and revalidated, for the same person. Its variant is a keyed hash of all personal values that the
+//    origin got, and stays at this PoP (`semantics/variants.ts`).
+// 4. A fill carries its client's credentials, to the origin only: if each reader is authorized first, or has the same token
+//    in its URL.
+//
+// A request under `bypass` never gets here. No crossing stores what an anonymous request could not.
+
+/** Requests of one client that go without cookies at a time, for URLs that never matched. A firewall may count refusals. */
+const TRIALS_MAX = 3;
+
+/** Decides which requests fill the cache, and in which form. */
+export class Crossings {
+  readonly #context: EdgeContext;
+  readonly #records: UrlRecords;
+  readonly #markers: MarkerKeeper;
+  /** The requests that `TRIALS_MAX` limits, by the address of their client. */
+  readonly #trials = new Map<string, Map<Exchange, Key16>>();
+
+  constructor(context: EdgeContext, records: UrlRecords, markers: MarkerKeeper) {
+    this.#context = context;
+    this.#records = records;
+    this.#markers = markers;
+  }
+
+  /** Returns a request as it came. */
+  unchanged(exchange: Exchange): PersonalRequest {
+    return (exchange.request.mustRestore ? unchangedRequest : clientRequest)(this.#context, exchange);
+  }
+
+  /** Crossings 1 and 4. Returns the form in which a miss goes to the origin. `stored` is the response that it selects. */
+  async requestOf(
+    exchange: Exchange,
+    stored: Pick<StoredResponse, 'names' | 'status'> | undefined,
+  ): Promise<SharedRequest | PersonalRequest> {
+    const { request, resolved, child } = exchange;
+    if (child) return sharedRequest(this.#context, exchange, child.stripped);
+    if (request.hasAuthorization || request.isRestored || request.directives.has('no-store'))
+      return this.unchanged(exchange);
+    if (request.lane === 'authorized') return sharedRequest(this.#context, exchange);
+    const losesCookies = resolved.effectiveRules.settings.key?.cookies
+      ? request.mustRestore && request.removedCookies.length > 0
+      : request.cookies.length > 0 && hasUnkeyedCookies(request, []);
+    if (!losesCookies && (stored || !request.mustRestore)) return this.#reduced(exchange);
+
+    const record = this.#records.get(resolved.key16);
+    if (!stored && isUnlocked(record, queueOf(request)) && !isWithheld(record.whyUncacheable))
+      return this.unchanged(exchange);
+    const { marker, isPaused, expected } = await this.#markers.find(exchange);
+    // A request loses its parameters once the URL has had a response that could be stored.
+    if (!losesCookies)
+      return marker?.withheld.length || record.wasReusable
+        ? this.#reduced(exchange)
+        : this.unchanged(exchange);
+
+    const names = stored?.names ?? record.varyNames ?? [];
+    const isKeyed = resolved.effectiveRules.settings.key?.cookies !== undefined;
+    const isPersonal = hasPersonalCookies(request.lines, isKeyed ? ['cookie'] : []);
+    if (isPersonal && names.includes('cookie')) return this.unchanged(exchange);
+    const isShared = stored ? stored.status < 300 : record.wasReusable && !record.whyUncacheable;
+    const isRuled = stripsCookies(resolved);
+    if (isPaused && (marker || !isShared)) return this.unchanged(exchange);
+    if (isRuled && (!marker || marker.isMatched || isShared)) return this.#reduced(exchange, { isPersonal });
+    const mayTry = expected && (isRuled || marker?.isMatched || this.#admitsTrial(exchange));
+    return mayTry ? this.#reduced(exchange, { isPersonal, expected }) : this.unchanged(exchange);
+  }
+
+  /** Whether the missing slices of a file may be fetched for a request. They are fetched without its personal headers. */
+  async fillsSlices(exchange: Exchange, headers: Fields, file: SlicedFile): Promise<boolean> {
+    if (exchange.request.lane !== 'personal') return true;
+    const { lane, stripped } = await this.requestOf(exchange, {
+      names: keyedNames({ headers }),
+      status: 200,
+    });
+    return lane !== 'personal' && isExpected(stripped, { status: 200, headers, length: file.size });
+  }
+
+  /** Returns a request without what the rules remove. Keyed cookies or unknown headers still keep it in its own lane. */
+  #reduced(exchange: Exchange, stripped?: Stripped): SharedRequest | PersonalRequest {
+    const { lane, lines } = exchange.request;
+    if (lane !== 'personal') return sharedRequest(this.#context, exchange);
+    const own = clientRequest(this.#context, exchange);
+    if (!stripped) return own;
+    const rest = withoutCookies(own);
+    const staysPersonal = rest.lines('cookie').length > 0 || lines(FACTS.unknown).length > 0;
+    return staysPersonal ? { ...rest, stripped } : sharedRequest(this.#context, exchange, stripped);
+  }
+
+  #admitsTrial(exchange: Exchange): boolean {
+    const { client, resolved, permit } = exchange;
+    const trials = this.#trials.get(client.address) ?? new Map<Exchange, Key16>();
+    // Requests for one URL collapse into one.
+    if (permit.signal.aborted || new Set(trials.values()).add(resolved.key16).size > TRIALS_MAX) return false;
+    this.#trials.set(client.address, trials.set(exchange, resolved.key16));
+    permit.signal.addEventListener('abort', () => {
+      if (trials.delete(exchange) && trials.size === 0) this.#trials.delete(client.address);
+    });
+    return true;
+  }
+}
+
+/** Crossings 2 and 3. Returns why the response to a pass stays out of the store, or `undefined` if it may enter. */
+export function whyNotCrossing(
+  request: EdgeRequest,
+  sent: PersonalRequest,
+  status: number,
+  policy: CachePolicy,
+): NotStored | undefined {
+  const why = whyNotStored(sent, policy);
+  if (why && !isWithheld(why)) return why;
+  const hasCredentials = sent.hasAuthorization || (request.cookies.length > 0 && !sent.stripped);
+  if (!hasCredentials || personalOf(sent.lines, policy.names).length > 0) return why;
+  // Such a request could not revalidate a response without a lifetime, so each would store it again.
+  const isUseful = policy.lifetimeMs > 0 || policy.limits.whileRevalidate > 0;
+  if (status === 200 && isUseful && speaksForAll(request, sent)) return undefined;
+  return sent.hasAuthorization ? 'authorization' : (why ?? 'cookie');
+}
+
+/** Whether a request qualifies for crossing 2. The origin must have got no parameter or address that a fill would omit. */
+export function speaksForAll(
+  request: EdgeRequest,
+  { resolved, path, headers, lines }: PersonalRequest,
+): boolean {
+  const cookies = request.hasAuthorization ? request.cookies : request.sessionCookies;
+  if (cookies.length > 0 || resolved.signed || lines(FACTS.unknown).length > 0) return false;
+  return (
+    (path === resolved.spelled || path === resolved.path) &&
+    firstOf(headers, ADDRESS_FIELD) === request.statedAddress()[0]
+  );
+}
+
+/** Crossing 3. Whether a stored response is that of the same person, so that a pass may revalidate it. */
+export const isOwnResponse = (sent: PersonalRequest, stored: StoredResponse): boolean =>
+  stored.isParticular &&
+  !sent.isRestored &&
+  !sent.directives.has('no-store') &&
+  !hasUnkeyedCookies(sent, stored.names) &&
+  personalOf(sent.lines, stored.names).length > 0 &&
+  variantFor(sent.lines, stored) === stored.replica.variant;
+
+/** Whether the unstorable response to a pass withdraws an expired one: if a crossing could have replaced that. */
+export function withdraws(
+  request: EdgeRequest,
+  sent: PersonalRequest,
+  stored: StoredResponse,
+  status: number,
+  why: NotStored,
+): boolean {
+  if (isWithheld(why) && status < 300) return false;
+  if (stored.isParticular || speaksForAll(request, sent)) return true;
+  // A member's own page proves nothing about that of guests. A refusal does, because a cookie takes no rights away.
+  return isRefusal(status) && !sent.hasAuthorization && sent.lines(FACTS.unknown).length === 0;
+}
+
+/** Whether a stored response is the one that a marker expects, if there is a marker. */
+export const isExpected = (stripped: Stripped | undefined, response: Observed): boolean =>
+  !stripped?.expected || matchesMarker(stripped.expected.fingerprint, response);
+
+/** Names the requests of a URL whose responses turn the lock on and off for each other; see `Cacheability`. */
+export function queueOf({ lane, lines, cookies, sessionCookies }: EdgeRequest): string {
+  if (lane !== 'personal' || cookies.length === 0) return unknownPartOf(lines);
+  return (sessionCookies.length > 0 ? 'sessions' : 'visitors') + unknownPartOf(lines);
+}

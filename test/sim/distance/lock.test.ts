@@ -1,0 +1,126 @@
+import { afterEach, describe, expect, it } from 'vitest';
+import { DistantCluster, FAR, NEAR, NEIGHBOR } from './world.ts';
+
+let cluster: DistantCluster;
+afterEach(() => cluster.stop());
+
+const crowdAt = (...pops: number[]) => pops.flatMap((pop) => Array<number>(20).fill(pop));
+const CROWD = crowdAt(NEAR, FAR, NEIGHBOR);
+
+/** Returns the times that the clients took, the shortest first. All must get the file. */
+async function waits(path: string, clients = CROWD) {
+  const responses = await cluster.get(path, ...clients);
+  expect(responses.filter(({ isWhole }) => !isWhole)).toEqual([]);
+  return responses.map(({ ms }) => ms).sort((a, b) => a - b);
+}
+
+describe('A crowd at three PoPs', () => {
+  it.each([
+    ['', 3],
+    ['_ga=1', 3],
+    ['session=1', 6],
+  ])(
+    'with the cookie "%s" costs a slow origin at most %i requests, also after a 404',
+    async (cookie, most) => {
+      cluster = await DistantCluster.start();
+      cluster.headers = cookie ? ['cookie', cookie] : [];
+      cluster.origin.faultOf = () => ({ status: 404 });
+      await cluster.get('/missing~100', NEAR, FAR, NEIGHBOR);
+      cluster.origin.faultOf = () => ({ delayMs: 3_000 });
+      for (const path of ['/new~100', '/missing~100']) {
+        await waits(path);
+        expect(cluster.origin.requests).toBeLessThanOrEqual(most);
+      }
+    },
+  );
+
+  it.each(['home', 'auto'] as const)(
+    'reaches a long poll after one interval, and then at once, with shield = "%s"',
+    async (shield) => {
+      cluster = await DistantCluster.start({ shield });
+      Object.assign(cluster.origin, { state: 'personal', faultOf: () => ({ delayMs: 20_000 }) });
+      expect((await waits('/poll~100')).at(-1)).toBeLessThan(26_000);
+      expect(cluster.origin.requests).toBe(CROWD.length);
+      expect((await waits('/poll~100')).at(-1)).toBeLessThan(21_000);
+    },
+  );
+
+  it('is served after one interval if the first request hangs, also for an expired page', async () => {
+    cluster = await DistantCluster.start({ shield: 'home' });
+    cluster.origin.cacheControl = 'max-age=10, must-revalidate';
+    cluster.origin.faultOf = () => (cluster.origin.requests === 1 ? { delayMs: 50_000 } : {});
+    for (const _ of ['new', 'expired']) {
+      expect((await waits('/page~100')).at(-1)).toBeLessThan(6_000);
+      await cluster.wait(11_000);
+    }
+  });
+
+  it.each([
+    [1_000_000, true],
+    [1_000_000, false],
+    [10_000_000, true],
+  ])('does not wait for a body of %i bytes that stalls (validators: %s)', async (size, hasValidators) => {
+    cluster = await DistantCluster.start({ shield: 'home' });
+    await cluster.warm('a');
+    cluster.origin.hasValidators = hasValidators;
+    cluster.origin.faultOf = () => (cluster.origin.requests === 1 ? { stallMs: 40_000 } : {});
+    expect((await waits(`/a/file~${size}`, [NEAR, NEAR, NEAR, FAR, FAR])).at(-2)).toBeLessThan(15_000);
+  });
+});
+
+describe('A crowd at one PoP', () => {
+  it.each([
+    [['/files/*'], 4],
+    [['/*'], 20],
+  ])('under a lifetime for %j costs an origin that takes 12 s %i requests', async (path, requests) => {
+    cluster = await DistantCluster.start({ shield: 'off', rules: [{ name: 'files', path, lifetime: '1h' }] });
+    cluster.origin.faultOf = () => ({ delayMs: 12_000 });
+    expect((await waits('/files/a~100', crowdAt(NEAR))).at(-1)).toBeLessThan(13_000);
+    expect(cluster.origin.requests).toBe(requests);
+  });
+
+  it('does not inherit the failure of its first request', async () => {
+    cluster = await DistantCluster.start({ shield: 'off' });
+    cluster.origin.faultOf = () => (cluster.origin.requests === 1 ? { status: 503 } : {});
+    const responses = await cluster.get('/a~100', ...crowdAt(NEAR));
+    expect(responses.filter(({ isWhole }) => !isWhole)).toHaveLength(1);
+  });
+});
+
+describe('A parent', () => {
+  it.each([403, 429, 503])(
+    'that gets %i fails no client of its child, which skips and names it',
+    async (status) => {
+      cluster = await DistantCluster.start({ shield: 'home' });
+      await cluster.warm('a');
+      let refusals = 0;
+      cluster.origin.faultOf = (pop) => (pop === NEAR && ++refusals ? { status } : {});
+      for (let file = 0; file < 8; file++) await waits(`/a/new-${file}~100`, [FAR]);
+      expect(refusals).toBe(3);
+      const { parents } = cluster.running(FAR).edge.core.context.deps.cluster!;
+      expect(parents?.problems()).toMatchObject([{ code: 'PARENT_SKIPPED' }]);
+      await cluster.wait(60_000);
+      expect(parents?.problems()).toEqual([]);
+    },
+  );
+
+  it('does not double the load of an origin that fails all PoPs', async () => {
+    cluster = await DistantCluster.start({ shield: 'home' });
+    await cluster.warm('a');
+    cluster.origin.faultOf = () => ({ status: 429 });
+    for (const requests of [2, 1, 1]) {
+      await cluster.get('/a/new~100', FAR);
+      expect(cluster.origin.requests).toBe(requests);
+    }
+  });
+
+  it('is not used for a path whose responses were all unstorable', async () => {
+    cluster = await DistantCluster.start();
+    await cluster.warm('a');
+    cluster.origin.state = 'personal';
+    for (const [listener, pop] of [NEAR, FAR].entries()) {
+      await waits(`/radio~1000000?listener=${listener}`, [FAR]);
+      expect(cluster.origin.last?.pop).toBe(pop);
+    }
+  });
+});
