@@ -101,7 +101,7 @@ export class FillWriter {
     let isPaced = fill.pace !== undefined;
     // The readers of a live stream must not wait for the disk.
     const follower = end === 'certain' ? body : undefined;
-    const options = { encrypted: resolved.site.private };
+    const options = { encrypted: resolved.site.private, isUnsized: response.length === undefined };
     let writer: ContentWriter | undefined = new ContentWriter(
       this.#context.deps,
       options,

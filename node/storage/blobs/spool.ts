@@ -36,6 +36,8 @@ export interface WriterHost {
   failed(error: PresageError): PresageError;
   /** Undefined if the blob is not encrypted. */
   readonly cipher: ChunkCipher | undefined;
+  /** See `StoreOptions.isUnsized`. */
+  readonly isUnsized?: boolean | undefined;
 }
 
 /**
@@ -56,6 +58,7 @@ export class Spool implements BlobWriter {
   /** The end of the file. */
   #position = HEADER_BYTES;
   #reserved = 0;
+  #unsized = 0;
   #file: OpenFile | undefined;
   /** Resolves when no piece waits, or after a failure. */
   #writing: Promise<void> | undefined;
@@ -93,6 +96,7 @@ export class Spool implements BlobWriter {
   async finish(): Promise<Manifest> {
     if (this.#isClosed) throw new PresageError('INTERNAL', 'a blob was finished twice');
     this.#isClosed = true;
+    this.#countUnsized(-this.#unsized);
     try {
       await this.#writing;
       if (this.#failure) throw this.#failure;
@@ -199,8 +203,14 @@ export class Spool implements BlobWriter {
   /** Reserves the space for a file with a body of this size. */
   async #reserve(size: number): Promise<void> {
     const bytes = fileBytes({ size, encrypted: this.#host.cipher !== undefined }) - this.#reserved;
+    if (this.#host.isUnsized && !this.#isClosed) this.#countUnsized(bytes);
     if (bytes > 0) await this.#host.space.reserve(bytes);
     this.#reserved += bytes;
+  }
+
+  #countUnsized(bytes: number): void {
+    this.#host.space.countUnsized(bytes);
+    this.#unsized += bytes;
   }
 
   /** Writes all bytes. If the disk is full, frees space and tries once more. */
@@ -245,6 +255,7 @@ export class Spool implements BlobWriter {
   }
 
   async #discard(): Promise<void> {
+    this.#countUnsized(-this.#unsized);
     this.#host.space.release(this.#reserved);
     this.#reserved = 0;
     await rm(this.#host.path, { force: true }).catch(() => undefined);

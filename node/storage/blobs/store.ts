@@ -208,7 +208,7 @@ class FileBlobs implements Blobs {
     const disk = on ?? this.#options.disks.choose(name);
     const path = this.#disks[disk]!.files.temp(name);
     const cipher = options?.encrypted ? new ChunkCipher(this.#encryptionKey) : undefined;
-    return new Spool({ ...this.#host(disk), path, cipher }, follower);
+    return new Spool({ ...this.#host(disk), path, cipher, isUnsized: options?.isUnsized }, follower);
   }
 
   async resume(manifest: Manifest, options?: StoreOptions): Promise<BlobAssembler> {

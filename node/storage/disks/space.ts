@@ -1,5 +1,8 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
 
+/** Share of the budget up to which unfinished bodies without a length may evict other files. */
+const UNSIZED_SHARE = 1 / 4;
+
 /** A part of the store that keeps files on a disk. */
 export interface SpaceUser {
   /** Bytes of the budget that it takes, without its reservations. */
@@ -19,6 +22,8 @@ export class DiskSpace {
   readonly #waiters: Waiter[] = [];
   #reserved = 0;
   #awaited = 0;
+  /** Bytes of the unfinished bodies without a length. */
+  #unsized = 0;
 
   constructor(budget: number) {
     this.budget = budget;
@@ -66,6 +71,16 @@ export class DiskSpace {
     this.#awaited += bytes;
     if (this.#waiters.push(waiter) === 1) void this.#serve();
     return waiter.promise;
+  }
+
+  /**
+   * Counts more bytes of a body without a length, or with a negative number, its end. Throws `CONTENT_TOO_LARGE` if such
+   * bodies would evict beyond their share. One that exceeds the store would otherwise empty it, and still not fit.
+   */
+  countUnsized(bytes: number): void {
+    if (bytes > Math.max(0, this.left) && this.#unsized + bytes > UNSIZED_SHARE * this.budget)
+      throw new PresageError('CONTENT_TOO_LARGE', 'a body without a length does not fit into the free space');
+    this.#unsized += bytes;
   }
 
   /** Frees `bytes`, or as much as possible, and returns how much that was. Never throws. */

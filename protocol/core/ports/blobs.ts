@@ -69,6 +69,8 @@ export type Tier = 'memory' | 'disk';
 export interface StoreOptions {
   /** Whether to encrypt the blob on disk. A blob that is already encrypted stays encrypted. */
   readonly encrypted: boolean;
+  /** Whether the length is unknown, so that the blob may turn out not to fit. */
+  readonly isUnsized?: boolean;
 }
 
 export interface BlobWriter {
