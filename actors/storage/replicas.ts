@@ -145,7 +145,7 @@ export class ReplicaStore implements ReplicaIndex {
       meta: deps.database.table(META),
       ruleOf,
       refetch: (key16) => this.onDamage(key16),
-      isPurged: (replica) => this.catalogue.validity.isPurged(replica),
+      isPurged: (replica) => this.catalogue.validity.isPurged(replica) && !this.isRetained(replica),
       drop: (id) => this.commit(this.catalogue.drop(id)),
       encrypt: (replica) => this.#encrypt(replica),
     });
@@ -303,6 +303,21 @@ export class ReplicaStore implements ReplicaIndex {
 
   isTrusted(replica: Replica): boolean {
     return this.catalogue.validity.isTrusted(replica);
+  }
+
+  retain(file: ResourceKey): () => void {
+    const release = this.catalogue.retained.retain(file);
+    return async () => {
+      // Loading deletes a purged slice that is not in memory.
+      for (const key16 of release())
+        for (const held of await this.load(key16, true))
+          if (this.catalogue.validity.isPurged(held) && !this.isRetained(held))
+            await this.drop(key16, held.variant);
+    };
+  }
+
+  isRetained(replica: Replica): boolean {
+    return this.catalogue.retained.spares(replica);
   }
 
   isSetAside(replica: Replica | FetchTicket): boolean {

@@ -7,6 +7,10 @@ import { isDistress } from './origin-statuses.ts';
  */
 export type PurgeFence = ReadonlyMap<PopId, number>;
 
+/** Whether a response with `fence` was requested after all purges in `other`. */
+export const coversFence = (fence: PurgeFence, other: PurgeFence): boolean =>
+  [...other].every(([issuer, seq]) => (fence.get(issuer) ?? 0) >= seq);
+
 /** Hybrid logical time (Kulkarni et al. 2014): `time` is ms, `counter` breaks ties within a ms, `pop` between PoPs. */
 export interface Stamp {
   readonly time: number;
@@ -227,6 +231,10 @@ export interface ReplicaIndex {
   drop(key16: Key16, variant: string): Promise<void>;
   /** Gives up the blob of a response that must not be stored. Its readers can finish. */
   release(content: BlobHash): void;
+  /** Keeps the slices of a file for a download, even after a purge, until the returned function is called. */
+  retain(file: ResourceKey): () => void;
+  /** Whether a slice that is `gone` may still be read by the downloads that began before its purge. */
+  isRetained(replica: Replica): boolean;
   /** Counts a use, which affects eviction and the statistics of replicated bytes. */
   touch(replica: Replica): void;
 }

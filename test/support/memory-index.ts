@@ -69,6 +69,14 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
     }
   }
 
+  retain(): () => void {
+    return () => undefined;
+  }
+
+  isRetained(): boolean {
+    return false;
+  }
+
   isSetAside(): boolean {
     return false;
   }

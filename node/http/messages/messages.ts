@@ -2,6 +2,7 @@ import { STATUS_CODES } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
 import type { ErrorCode } from '../../../protocol/core/errors.ts';
 import type { ExtentDigest } from '../../../protocol/core/ports/extents.ts';
+import type { PurgeFence } from '../../../protocol/core/replica.ts';
 import type { SlicedFile } from '../../../protocol/core/slices.ts';
 import type { Fields } from '../semantics/fields.ts';
 import type { Transit } from './transit.ts';
@@ -132,6 +133,8 @@ export interface BegunFile {
   /** Those of the whole file. */
   readonly fields: Fields;
   readonly isReusable: boolean;
+  /** That of the head. */
+  readonly fence: PurgeFence;
   readonly sentBytes: number;
   /** The hashes of those bytes, if the client gets the whole file. */
   readonly sentParts: readonly ExtentDigest[];

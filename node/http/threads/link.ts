@@ -1,6 +1,6 @@
 import { MessageChannel, type MessagePort } from 'node:worker_threads';
 import type { ErrorCode } from '../../../protocol/core/errors.ts';
-import type { Key16 } from '../../../protocol/core/ids.ts';
+import type { Key16, ResourceKey } from '../../../protocol/core/ids.ts';
 import type { LentFile } from '../../../protocol/core/ports/extents.ts';
 import type { BegunFile, RequestHead } from '../messages/messages.ts';
 import type { NamedSite, ThreadCopy } from './thread-cache.ts';
@@ -36,6 +36,8 @@ export type LinkFrame =
   | readonly [type: 'site', channel: 0, site: NamedSite]
   // The main thread closes the channel once it has sealed the resource, or declined to.
   | readonly [type: 'check', channel: number, key16: Key16]
+  // See `ReplicaIndex.retain`. It lasts until the thread closes the channel.
+  | readonly [type: 'retain', channel: number, file: ResourceKey]
   | readonly [type: 'connection', channel: number, address: string | undefined, encrypted: boolean]
   | readonly [type: 'request', channel: number, request: RelayedRequest]
   | readonly [type: 'read', channel: number, bodyChannel: number]

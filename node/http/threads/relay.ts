@@ -1,7 +1,7 @@
 import { ServerResponse } from 'node:http';
 import { LRUCache } from 'lru-cache';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
-import type { Key16 } from '../../../protocol/core/ids.ts';
+import type { Key16, ResourceKey } from '../../../protocol/core/ids.ts';
 import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { leftGarbage } from '../../platform/garbage.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
@@ -96,6 +96,13 @@ export class Relay {
     this.#link.send(['check', channel, key16]);
     await new Promise((resolve) => this.#link.channels.set(channel, resolve));
     this.#link.channels.delete(channel);
+  }
+
+  /** See `ReplicaIndex.retain`. */
+  retain(file: ResourceKey): () => void {
+    const channel = ++this.#lastChannel;
+    this.#link.send(['retain', channel, file]);
+    return () => this.#link.send(['close', channel]);
   }
 
   /** Counts a complete body until its client has read it. Call this before the response ends. */

@@ -14,6 +14,12 @@ export function serveRemoteClients(end: LinkEnd, deps: CopySenderDeps): void {
       sockets.set(channel, Object.assign(stream, { remoteAddress, encrypted }));
     } else if (frame[0] === 'check') {
       void deps.publisher.check(frame[2]).then(() => link.send(['close', frame[1]]));
+    } else if (frame[0] === 'retain') {
+      const release = deps.edge.context.deps.index.retain(frame[2]);
+      link.channels.set(frame[1], () => {
+        link.channels.delete(frame[1]);
+        release();
+      });
     } else if (frame[0] === 'request') {
       const [, channel, request] = frame;
       const socket = sockets.get(request.connection);

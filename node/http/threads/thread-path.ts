@@ -1,6 +1,9 @@
 import { PIECE_BYTES } from '../../../protocol/core/ports/extents.ts';
+import type { SlicedFile } from '../../../protocol/core/slices.ts';
+import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
 import type { Admitted } from '../admission/exchange.ts';
+import type { EdgeRequest } from '../admission/request.ts';
 import type { Resolver } from '../admission/resolver.ts';
 import type { HitContext } from '../cache/context.ts';
 import type { Picker } from '../checks/picker.ts';
@@ -10,6 +13,7 @@ import { hasBody } from '../messages/messages.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
 import { hasConnectionToken, markSignedIn } from '../messages/sign-in.ts';
 import { type Parts, receive } from '../request-path.ts';
+import { parseRanges } from '../semantics/ranges.ts';
 import { waitOf } from '../waits.ts';
 import type { PassedUrls } from './passed-urls.ts';
 import type { Passes } from './passes.ts';
@@ -99,7 +103,12 @@ async function serveHit(
   if (!stored || !resolver.isCurrent(resolved) || picker.takes(exchange, stored, startedAt))
     return relay.forward(message, response);
   relay.countUnsent(exchange, Math.min(PIECE_BYTES, reply.body.whole?.length ?? 0));
+  const release =
+    stored.file && isLongRead(exchange.request, stored.file) ? relay.retain(stored.file.key) : undefined;
   const sent = await delivery.send(reply, exchange, exchange);
+  // After a handover, the main thread needs the slices too.
+  if (release && 'failure' in sent && !response.destroyed) response.once('close', release);
+  else release?.();
   if ('failure' in sent) {
     const { file, isReusable } = stored;
     if (!file || !(sent.failure instanceof Handover)) return relay.forward(message, response);
@@ -109,6 +118,7 @@ async function serveHit(
       file,
       fields: reply.fields,
       isReusable,
+      fence: stored.replica.fence,
       arrivedAt,
       ...sent.failure.sent,
     });
@@ -123,6 +133,10 @@ async function serveHit(
   };
   log.add(client, exchange, at, startedAt, served);
 }
+
+/** A short range is sent at once, and is not worth a message to the main thread. */
+const isLongRead = ({ range }: EdgeRequest, { size }: SlicedFile): boolean =>
+  parseRanges(range ?? '', size)?.some(({ start, end }) => end - start > SLICE_BYTES) ?? true;
 
 async function pass(
   { context, delivery, relay, log }: ThreadParts,

@@ -32,6 +32,7 @@ import { Inventory } from './inventory.ts';
 import { KeptReplicas } from './kept.ts';
 import type { CatalogueRow } from './messages.ts';
 import type { ReplicationStatus, ResourceMetadata } from './metadata.ts';
+import { RetainedSlices } from './retained-slices.ts';
 import { ReplicaValidity, type ValidityOptions } from './validity.ts';
 import {
   key16OfVariant,
@@ -95,6 +96,7 @@ export class Catalogue {
   readonly peers = new PeerHoldings();
   readonly versions: Versions;
   readonly validity: ReplicaValidity;
+  readonly retained: RetainedSlices;
   readonly #options: CatalogueOptions;
   readonly #purges: PurgeSet;
   readonly inventory = new Inventory();
@@ -131,6 +133,7 @@ export class Catalogue {
     );
     this.kept = new KeptReplicas(budgetBytes, entries.capacity);
     this.versions = new Versions((id) => this.inventory.find(id) !== undefined, options.maxVersions);
+    this.retained = new RetainedSlices(options.purges);
     this.validity = new ReplicaValidity(options, this.versions);
     this.log = new HoldingsLog(options.incarnation, (id) => this.#row(id));
   }
@@ -373,7 +376,7 @@ export class Catalogue {
     const held = this.describe(replica);
     const validity = this.inventory.find(held.id) ? 'valid' : this.validity.byPurges(held);
     if (validity !== 'valid') this.onPurged(held);
-    if (validity === 'gone') this.#delete(held.id, draft);
+    if (validity === 'gone' && !this.retained.spares(held)) this.#delete(held.id, draft);
     return draft;
   }
 
@@ -381,7 +384,7 @@ export class Catalogue {
     if (this.inventory.find(held.id) !== held) return;
     const validity = this.validity.byPurges(held);
     if (validity === 'gone' || (validity === 'stale' && !held.withdrawn)) this.onPurged(held);
-    if (validity === 'gone') this.#delete(held.id, draft);
+    if (validity === 'gone' && !this.retained.spares(held)) this.#delete(held.id, draft);
     // Peers do not know the surrogate keys, so they cannot work out that this replica needs revalidation.
     else if (this.validity.isOffered(held) === held.withdrawn) {
       held.withdrawn = !held.withdrawn;
@@ -447,7 +450,8 @@ export class Catalogue {
     const held = new HeldReplica(replica, this.#purges.handle(replica));
     const known = this.inventory.find(held.id);
     if (known) return known;
-    if (this.validity.byPurges(held) === 'gone' || this.#options.trust.isTainted(held)) return undefined;
+    if (this.#options.trust.isTainted(held)) return undefined;
+    if (this.validity.byPurges(held) === 'gone') return this.retained.spares(held) ? held : undefined;
     // There are too many small responses to track a version for each.
     const newest = this.versions.get(held.id);
     const isUnannounced = held.body !== undefined && !newest;

@@ -2,7 +2,8 @@ import { buffer } from 'node:stream/consumers';
 import { coded, PresageError } from '../../../../protocol/core/errors.ts';
 import { type Key16, key16Of } from '../../../../protocol/core/ids.ts';
 import type { Piece } from '../../../../protocol/core/ports/extents.ts';
-import type { FetchTicket, Replica } from '../../../../protocol/core/replica.ts';
+import type { FetchTicket, PurgeFence, Replica } from '../../../../protocol/core/replica.ts';
+import { coversFence } from '../../../../protocol/core/replica.ts';
 import {
   HEAD_BYTES,
   rangeOfSlice,
@@ -47,6 +48,8 @@ interface SliceWindow extends Iterable<[index: number, opening: Promise<OpenSlic
 export interface SliceClient {
   /** Set if another thread has begun the response at this time, demand ms. */
   readonly begunAt: number | undefined;
+  /** The purge fence of the head, if that is stored. */
+  readonly fence: PurgeFence | undefined;
   /** See `Permit.beforeFetch`. */
   beforeFetch(): Promise<void> | undefined;
   /** Whether to fetch a slice of which the response to the client's own `range` has only a part. */
@@ -334,8 +337,14 @@ export class SliceReader {
   /** Returns a stored slice of any age, from the origin of this reader. Its head decides whether the version is current. */
   async #load({ key16 }: Resolved): Promise<Replica | undefined> {
     const { index } = this.#context.deps;
+    const fence = this.#client?.fence;
+    // A head from after the purge has a higher fence, so no new download joins those in progress.
+    const isRetained = (slice: Replica) =>
+      fence && coversFence(slice.fence, fence) && index.isTrusted(slice) && index.isRetained(slice);
     return (await index.load(key16)).find(
-      (replica) => index.validity(replica) !== 'gone' && index.isSetAside(replica) === this.isFormer,
+      (replica) =>
+        (index.validity(replica) !== 'gone' || isRetained(replica)) &&
+        index.isSetAside(replica) === this.isFormer,
     );
   }
 }

@@ -1,6 +1,7 @@
 import { coded, PresageError } from '../../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../../protocol/core/ids.ts';
 import type { Piece } from '../../../../protocol/core/ports/extents.ts';
+import type { PurgeFence } from '../../../../protocol/core/replica.ts';
 import { isParticular } from '../../../../protocol/core/replica.ts';
 import {
   HEAD_BYTES,
@@ -84,10 +85,16 @@ export class Slices {
   }
 
   /** Returns the reply that a thread has begun. Its body can be read from the end of the head on. */
-  rest(exchange: Exchange, { file, fields, isReusable, sentParts, arrivedAt }: BegunFile): Reply {
+  rest(exchange: Exchange, { file, fields, isReusable, sentParts, arrivedAt, fence }: BegunFile): Reply {
     const context = this.#context;
     const source = { kind: 'hit', why: 'partial', isReusable } as const;
-    const reader = this.#readerFor(exchange, { fields, source }, file, context.deps.demand.at(arrivedAt));
+    const reader = this.#readerFor(
+      exchange,
+      { fields, source },
+      file,
+      fence,
+      context.deps.demand.at(arrivedAt),
+    );
     const first = offerOf(context, file, fields, reader, (start, end) => {
       if (exchange.bypass) throw new PresageError('CONTENT_FENCED', 'new rules keep the file from the cache');
       return reader.read({ start, end });
@@ -121,7 +128,8 @@ export class Slices {
     const { request, resolved, permit } = exchange;
     const { source } = head;
     if (slicer.isRetired(file) && !slicer.downloadOf(permit, file)) return undefined;
-    const reader = this.#readerFor(exchange, head, file);
+    const reader = this.#readerFor(exchange, head, file, source.stored?.replica.fence);
+    if (!permit.signal.aborted) permit.signal.addEventListener('abort', context.deps.index.retain(file.key));
     const isFromStore = source.kind === 'hit' || source.kind === 'stale';
     const mayFetch = !request.directives.has('only-if-cached');
     const wanted = rangesToSend(request, head.fields, file.size, context.deps.clock.now());
@@ -261,6 +269,7 @@ export class Slices {
     exchange: Exchange,
     head: Pick<Reply, 'fields' | 'source'>,
     file: SlicedFile,
+    fence: PurgeFence | undefined,
     begunAt?: number,
   ): SliceReader {
     const { demand, observeSlice } = this.#context.deps;
@@ -285,6 +294,7 @@ export class Slices {
     const reading = fillFor(request.range ? 'client' : 'download', wanted, { skipsPeers: isOwn });
     return new SliceReader(this.#context, this.#fills, file, reading, {
       begunAt,
+      fence,
       beforeFetch: permit.beforeFetch,
       // The reader of a segment goes on with the rest of the slice. One that has sought a position does not go back.
       completes: ({ key16 }, { start, end }) =>
