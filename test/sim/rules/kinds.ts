@@ -504,7 +504,8 @@ export const KINDS: Readonly<Record<string, Kind>> = {
   'long-poll': {
     visits: 12,
     open({ draws, add }) {
-      const eventMs = 4_000;
+      // Longer than the lock, so that a request that waits for the first response is noticed.
+      const eventMs = 8_000;
       const rooms = times(4, (at) => {
         const control = draws.pick(['no-store', 'no-cache', '']);
         return add(`/events?after=${at}`, (_, { now }) => echo(control, Math.floor(now / eventMs)), {
@@ -512,8 +513,8 @@ export const KINDS: Readonly<Record<string, Kind>> = {
         });
       });
       return async (visitor) => {
-        await visitor.wait(2 * eventMs - (visitor.now() % (2 * eventMs)) + draws.between(0, 300));
-        const room = rooms[Math.floor(visitor.now() / (2 * eventMs)) % rooms.length];
+        await visitor.wait(eventMs - (visitor.now() % eventMs) + draws.between(0, 300));
+        const room = rooms[Math.floor(visitor.now() / eventMs) % rooms.length];
         if (room) await visitor.send(room);
       };
     },

@@ -10,7 +10,7 @@ import type { Action, Extra, Fault, Login, Page, PageRule, Person, Plot, Step, V
 export const PLOT_MS = 30_000;
 const PAGES = 24;
 /** Large files cost most of the processor time, so only the first pages are large. */
-const LARGE_PAGES = 2;
+const LARGE_PAGES = 4;
 /** People who visit one page. */
 const AUDIENCE = 8;
 
@@ -60,23 +60,40 @@ export function drawPlot(seed: number, size?: number): Plot {
   const pops = size ?? drawn;
   const pages = Array.from({ length: PAGES }, (_, index) => drawPage(draws.apart(), index));
   const steps = pages.flatMap((page, index) => drawSteps(draws.apart(), page, index, pops));
-  if (pops > 1 && draws.chance(0.35)) {
-    // A death matters most during a download.
-    const { at, page } = draws.pick(steps.filter((step) => pages.indexOf(step.page) < LARGE_PAGES));
-    steps.push({ type: 'kill', pop: draws.between(0, pops), at: at + draws.between(0, 600), page });
-  }
+  if (draws.chance(0.5)) steps.push(...drawDeath(draws.apart(), steps));
   return {
     seed,
     pops,
     site: {
       shield: draws.pick(['auto', 'auto', 'home', 'home', 'off']),
-      ...(draws.chance(0.2) && { preset: draws.pick(['hls', 'vod'] as const) }),
+      ...(draws.chance(0.3) && { preset: draws.pick(['hls', 'hls', 'vod'] as const) }),
     },
     refusedPop: pops > 1 && draws.chance(0.15) ? draws.between(0, pops) : undefined,
     hasOcean: draws.chance(0.4),
     pages,
     steps: steps.sort((a, b) => a.at - b.at),
   };
+}
+
+/** A death matters most just after a download has begun, and at a PoP that may have the file. */
+function drawDeath(draws: SeededDraws, steps: readonly Step[]): Step[] {
+  const downloads = steps.filter((step) => step.type === 'visit').filter(({ page }) => page.bytes > MIB);
+  const deaths = [...Map.groupBy(downloads, ({ page }) => page).values()].flatMap((visits) => {
+    const ofGuests = visits.filter(({ person }) => person.has.length === 0);
+    const [first, second] = Map.groupBy(ofGuests, ({ person }) => person.pop).values();
+    const [holder, reader] = [first?.[0], second?.[0]];
+    return holder && reader
+      ? [
+          {
+            type: 'kill',
+            pop: holder.person.pop,
+            at: reader.at + draws.between(50, 400),
+            page: reader.page,
+          } as const,
+        ]
+      : [];
+  });
+  return deaths.length > 0 ? [draws.pick(deaths)] : [];
 }
 
 function drawPage(draws: SeededDraws, index: number): Page {
@@ -102,13 +119,15 @@ function drawPage(draws: SeededDraws, index: number): Page {
       ['set-cookie'],
       ['body', 'set-cookie'],
     ]),
-    etag: draws.pick(['none', 'weak', 'common', 'common', 'common', 'own']),
+    etag: draws.chance(isLarge ? 0.75 : 0.5) ? 'common' : draws.pick(['none', 'weak', 'own']),
     hasDate: draws.chance(0.5),
     isTerse: draws.chance(0.35),
     hasRanges: draws.chance(isLarge ? 0.9 : 0.5),
     hasLength: draws.chance(0.85),
     bytes: draws.pick(
-      isLarge ? [2 * MIB + 9, 2 * MIB + 9, 4 * MIB, 8 * MIB + 9] : [...Array(8).fill(3_000), 70_000, 300_000],
+      isLarge
+        ? [1.25 * MIB, 1.25 * MIB, 2 * MIB + 9, 2 * MIB + 9, 7 * MIB, 8 * MIB + 9]
+        : [...Array(8).fill(3_000), 70_000, 300_000],
     ),
     thinkMs: draws.pick([0, 0, 0, 0, 100, 100, 800, 3_000, 7_000]),
     pieceMs: draws.pick([2, 20, 100]),
@@ -150,7 +169,7 @@ function drawSteps(draws: SeededDraws, page: Page, index: number, pops: number):
   const isLarge = index < LARGE_PAGES;
   // Each page has much of a few kinds of trouble. With a little of all kinds, one would undo what another has prepared.
   const unrest = draws.pick([0, 0.2, 0.4]);
-  const troubles = draws.shuffled(TROUBLES).slice(0, draws.between(1, 4));
+  const troubles = draws.shuffled(TROUBLES).slice(0, draws.between(1, 5));
   const wish = draws.chance(0.3) ? draws.pick(WISHES) : undefined;
   const crowding = draws.pick(isLarge ? [0.2, 0.6] : [0, 0.05, 0.25]);
   const steps: Step[] = [];
@@ -188,10 +207,10 @@ const TROUBLES: readonly ((draws: SeededDraws, pops: number) => Action[])[] = [
 
 function drawVisit(draws: SeededDraws, { bytes }: Page, person: Person, wish: string | undefined): Visit {
   const method = draws.chance(0.93) ? 'GET' : draws.pick(['HEAD', 'HEAD', 'POST'] as const);
-  const hasRange = method === 'GET' && draws.chance(bytes > MIB ? 0.45 : 0.08);
+  const hasRange = method === 'GET' && draws.chance(bytes > MIB ? 0.55 : 0.08);
   // A range is long enough for a whole stamp.
   const start = draws.chance(0.25) ? 0 : draws.between(0, bytes - 1_000);
-  const end = draws.pick(['', '', start + 999, start + MIB]);
+  const end = draws.pick(['', '', start + 999, start + 999, start + MIB]);
   return {
     type: 'visit',
     person,

@@ -12,7 +12,15 @@ import {
   versionOf,
 } from '../history.ts';
 import { NORMALIZED_HOST, TRIED_HOST } from '../settings.ts';
-import { isPlain, isStorable, lifetimeMs, normalized, unknownHeadersOf } from './http.ts';
+import {
+  hasOnlyAnalytics,
+  isPlain,
+  isStorable,
+  lifetimeMs,
+  normalized,
+  unknownHeadersOf,
+  varyOf,
+} from './http.ts';
 
 /** Upper bound on the time in which a request or its cancellation travels through the cluster, virtual ms. */
 export const TRAVEL_MS = 1_000;
@@ -37,6 +45,14 @@ export interface Finding {
 export type Rule = (evidence: Evidence) => Iterable<Finding>;
 
 export const isMarked = ({ request }: Arrival): boolean => request.headers['sec-purpose'] === 'prefetch';
+
+/** Whether the response to a request with cookies may be shared like that to an anonymous one. */
+export const isSharedDespiteCookies = ({ request, response }: Arrival): boolean =>
+  hasOnlyAnalytics(request) &&
+  request.method === 'GET' &&
+  response?.status === 200 &&
+  unknownHeadersOf(request).every((name) => /^x-(?:forwarded-|tenant$)/.test(name)) &&
+  !varyOf(response).includes('cookie');
 
 /** Relates the requests of clients to those that the origin has received. */
 export class Evidence {

@@ -11,6 +11,10 @@ export const isSafe = ({ method }: Request): boolean => method === 'GET' || meth
 export const isPlain = (request: Request): boolean =>
   isSafe(request) && request.body === '' && (request.headers.authorization ?? request.login) === undefined;
 
+/** Whether all cookies of a request are for analytics. They do not keep a 200 to GET from being shared. */
+export const hasOnlyAnalytics = ({ headers }: Pick<Request, 'headers'>): boolean =>
+  /^_ga=[^;]*$/.test(headers.cookie ?? '');
+
 /** Whether a URL grants access in a way that Presage knows. */
 export const hasCredential = ({ target }: Request): boolean =>
   /[?&](token|signature|x-amz-signature)=/i.test(target);

@@ -39,7 +39,7 @@ export function* repeatedRequests(
   for (const exchange of evidence.history.exchanges) {
     const all = evidence
       .arrivalsOf(exchange)
-      .filter((one) => !evidence.isShadowFill(one))
+      .filter((one) => !evidence.isShadowFill(one) && !isFailureOfParent(one))
       .filter((one) => (one.response || !isSafe(exchange.request)) && !isAuditByClient(one, evidence));
     // The request as it came may follow one attempt without its cookies. Unchanged judges that attempt.
     const isRestored =
@@ -47,7 +47,7 @@ export function* repeatedRequests(
       all[0]?.request.headers.cookie !== exchange.request.headers.cookie &&
       all[1].request.headers.cookie === exchange.request.headers.cookie;
     const [first, ...repeats] = all.slice(isRestored ? 1 : 0);
-    const resets = evidence.arrivalsOf(exchange).filter(({ response }) => !response);
+    const resets = evidence.arrivalsOf(exchange).filter((one) => !one.response && !isFailureOfParent(one));
     if (!first || (repeats.length === 0 && resets.length <= 1)) continue;
     // The first response decides whether the file can be stored, and so be fetched in parts.
     const isInParts =
@@ -57,6 +57,10 @@ export function* repeatedRequests(
       yield { what: 'the request of a client reached the origin more than once', exchange };
   }
 }
+
+/** The origin may have meant only the parent, so the child asks again. */
+const isFailureOfParent = ({ shield, response }: Arrival): boolean =>
+  shield !== undefined && [undefined, 403, 429, 502, 503].includes(response?.status);
 
 /** Whether a read follows a change of its resource. The purge for a write may wait until a PoP stores the URL. */
 export const mayMeetPurge = ({ request, resource, endedAt }: Exchange, evidence: Evidence): boolean =>

@@ -1,6 +1,6 @@
 import type { ClientResponse } from '../../world/client.ts';
 import type { Arrival, Exchange, Request, Response } from '../history.ts';
-import { deadlineOf, type Evidence, type Rule, TRAVEL_MS } from './evidence.ts';
+import { deadlineOf, type Evidence, isSharedDespiteCookies, type Rule, TRAVEL_MS } from './evidence.ts';
 import {
   accepts,
   decoded,
@@ -115,7 +115,7 @@ function whyNotReusable(exchange: Exchange, source: Arrival, evidence: Evidence)
     return 'a client got an unstorable response to another request';
   const { cookie } = request.headers;
   const isOnTrust =
-    cookie !== undefined && cookie !== exchange.request.headers.cookie && !('if-range' in request.headers);
+    cookie !== undefined && cookie !== exchange.request.headers.cookie && !isSharedDespiteCookies(source);
   if (isOnTrust) return 'a client got a response that was fetched with the cookies of another';
   const isOutdated = evidence
     .changesOf(exchange.resource)

@@ -2,7 +2,7 @@ import { type Rule, TRAVEL_MS } from './evidence.ts';
 import { isSafe } from './http.ts';
 
 /** The default of `http.collapseTimeout`, and the way to another PoP that fetches, virtual ms. */
-const HELD_MS = 500 + TRAVEL_MS;
+const HELD_MS = 5_000 + TRAVEL_MS;
 
 /**
  * Each client gets a response of the origin, unless its connection broke, or Presage has refused the request aloud.

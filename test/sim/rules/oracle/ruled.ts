@@ -2,7 +2,7 @@
 import { type Edition, REWRITTEN_PREFIX } from '../editions.ts';
 import type { Arrival, Exchange, History, Request } from '../history.ts';
 import { EffectiveRules } from './effective-rules.ts';
-import { type Evidence, type Rule, TRAVEL_MS } from './evidence.ts';
+import { type Evidence, isSharedDespiteCookies, type Rule, TRAVEL_MS } from './evidence.ts';
 import { narrowed } from './http.ts';
 import { forbiddenShields, mayMeetPurge, repeatedRequests } from './once.ts';
 
@@ -93,7 +93,12 @@ function whyNotShared(
   if (source.resource?.isEndless && startedAt > source.answeredAt)
     return 'a client got a stream from before it came';
   // A client may get the page for clients without cookies, unless the key has its cookies.
-  if (differs('cookie') && (fetched.headers.cookie !== undefined || effectiveRules.key.cookies))
+  const cookie = isSharedDespiteCookies(source) ? undefined : fetched.headers.cookie;
+  if (
+    differs('cookie') &&
+    cookie !== wanted.headers.cookie &&
+    (cookie !== undefined || effectiveRules.key.cookies)
+  )
     return 'a client got a response that was fetched with other cookies';
   if ('authorization' in fetched.headers) return 'a client got a response that was fetched with credentials';
   if (received?.headers.has('set-cookie')) return 'a client got a cookie that was not meant for it';

@@ -1,4 +1,4 @@
-/** A response that differs from the origin's own needs a reason: a stored response that this client may get at this time. */
+/** A response that the origin has not sent for this very request must be a stored one that this client may get at this time. */
 import { ARRIVAL_ID, EXCHANGE_ID } from '../../history.ts';
 import { representationOf } from '../application.ts';
 import type { Arrival, Exchange, Received, Representation } from '../record.ts';
@@ -25,11 +25,14 @@ function shows({ status, stamps }: Received, whole: Representation): boolean {
   return (isSuccess ? 200 : status) === whole.status && stamps.every(({ text }) => text === whole.stamp);
 }
 
+const validatorOf = ({ whole }: Arrival) => whole.headers.etag ?? whole.headers['last-modified'];
 const answeredAt = ({ at, page }: Arrival): number => at + page.thinkMs;
 
 export function difference(one: Case): string | undefined {
   const { received, direct, arrivals, request, page, recording, startedAt } = one;
-  if (!received?.isWhole || isError(one) || direct.some((whole) => shows(received, whole))) return undefined;
+  if (!received?.isWhole || isError(one)) return undefined;
+  const isRight = direct.some((whole) => shows(received, whole));
+  if (isRight && one.own.some(({ whole }) => shows(received, whole))) return undefined;
   if (page.rule.authorize && received.status < 300 && !wasAuthorized(one))
     return 'leak: a client that the origin refuses gets the page';
   const sources = arrivals.filter((arrival) => shows(received, arrival.whole) && mayServe(arrival, request));
@@ -38,7 +41,7 @@ export function difference(one: Case): string | undefined {
       ? undefined
       : `difference: a client gets a ${received.status} that is not meant for it`;
   // The origin renews a stored response by naming its validator, whichever body it would have sent.
-  const validatorOf = ({ whole }: Arrival) => whole.headers.etag ?? whole.headers['last-modified'];
+  if (one.own.some(({ status }) => status === 304)) return undefined;
   const renewals = sources.flatMap((source) =>
     arrivals
       .filter((later) => later.at > source.at && validatorOf(later) === validatorOf(source))
@@ -53,7 +56,8 @@ export function difference(one: Case): string | undefined {
   const valid = [...sources, ...renewals].filter((source) => purges.every(({ at }) => at <= source.at));
   if (valid.length === 0) return 'stale: a client gets a purged response';
   const overdueMs = (source: Arrival) => startedAt - answeredAt(source) - lifetimeMs(source) - SLACK_MS;
-  if (valid.some((source) => overdueMs(source) <= 0 || isArriving(one, source))) return lockout(one, valid);
+  if (valid.some((source) => overdueMs(source) <= 0 || isArriving(one, source)))
+    return isRight ? undefined : lockout(one, valid);
   const usable = valid.filter(
     (source) => overdueMs(source) <= staleMs(source, 'while-revalidate') || coversError(one, source),
   );
@@ -123,13 +127,17 @@ function isWithdrawn({ others, arrivals, startedAt, page }: Case, source: Arriva
 
 /** Members may get the page for guests while guests keep it in the store, but must not keep it there themselves. */
 function lockout(
-  { page, direct, others, recording, startedAt, request }: Case,
+  { page, direct, arrivals, others, recording, startedAt, request }: Case,
   sources: readonly Arrival[],
 ): string | undefined {
   const { rule, personal } = page;
   if (rule.stripCookies || rule.key || rule.authorize || isAnonymous(request) || !personal.includes('body'))
     return undefined;
   if (direct.some(({ member }) => !member) || sources.some(({ whole }) => whole.member)) return undefined;
+  // A marker believes an origin that calls a member's page shareable, and gives it the validator of the public one.
+  const validators = sources.map(validatorOf).filter(Boolean);
+  if (arrivals.some((one) => one.whole.member && isStorable(one) && validators.includes(validatorOf(one))))
+    return undefined;
   const keptMs = REFRESHED_LIFETIMES * (Math.max(...sources.map(lifetimeMs)) + page.thinkMs) + SLACK_MS;
   const hasGuests = others.some(
     (other) =>

@@ -23,12 +23,13 @@ export function failure(one: Case): string | undefined {
   if (visit.leavesMs || deaths.includes(visit.person.pop)) return undefined;
   if (endedAt === Number.POSITIVE_INFINITY) return 'failure: a request never ends';
   if (wouldFailDirectly(one) || own.some(({ fault }) => fault && fault !== 'refused')) return undefined;
-  const fault = one.arrivals.findLast((arrival) => arrival.fault)?.fault;
-  const cause = fault
-    ? `, after another one's fault (${fault})`
-    : deaths.length > 0
-      ? ', after the death of a peer'
-      : '';
+  const faults = one.arrivals.filter(({ fault }) => fault);
+  const causes = [
+    faults.some(({ fault }) => fault === 'refused') && ', while the origin refuses another PoP',
+    faults.length > 0 && ', after the origin has failed another one',
+    deaths.length > 0 && ', after the death of a peer',
+  ];
+  const cause = causes.find(Boolean) ?? '';
   if (!received || isError(one))
     return `failure: a request gets ${received?.status ?? 'no response'}${cause}`;
   if (!received.isWhole) return isVersionGone(one) ? undefined : `failure: a download is cut${cause}`;

@@ -1,5 +1,6 @@
 /** The table of `docs/reference/sharing.md`, as the most that a cache may share. It has no code of the product. */
 import type { Headers } from '../../history.ts';
+import { hasOnlyAnalytics } from '../../oracle/http.ts';
 import type { Page } from '../plot.ts';
 import type { Arrival, Request } from '../record.ts';
 
@@ -64,10 +65,7 @@ export function isStorable(arrival: Arrival): boolean {
   return usableMs > 0 || rule.lifetime === '0s';
 }
 
-const keyedNamesOf = ({ page, headers }: Arrival): string[] => [
-  ...(headers.vary?.toLowerCase().split(', ') ?? []),
-  ...(page.rule.key ? ['cookie'] : []),
-];
+const varyOf = ({ headers }: Arrival): string[] => headers.vary?.toLowerCase().split(', ') ?? [];
 
 /** Whether a response may be stored for other people, and so at other PoPs. */
 export function isShareable(arrival: Arrival): boolean {
@@ -76,21 +74,22 @@ export function isShareable(arrival: Arrival): boolean {
   if (!isStorable(arrival)) return false;
   if (personal.length === 0 || page.rule.authorize) return true;
   if (status !== 200 || request.method !== 'GET' || isSigned(request)) return false;
-  if (keyedNamesOf(arrival).some((name) => personal.includes(name))) return false;
+  if (varyOf(arrival).some((name) => personal.includes(name))) return false;
   if (personal.join() === 'authorization') return says(headers, 'public', 's-maxage');
-  return personal.join() === 'cookie' && /^_ga=[^;]*$/.test(request.headers.cookie ?? '');
+  return personal.join() === 'cookie' && hasOnlyAnalytics(request);
 }
 
 /** Whether the response to one request may be served for another one, at some time. */
 export function mayServe(arrival: Arrival, reader: Request): boolean {
   const { page, request, whole } = arrival;
   if (request.target !== reader.target || reader.method === 'POST' || !isStorable(arrival)) return false;
+  const keyedCookiesOf = (one: Request) => formsOf(page, one)[1]?.cookie;
+  if (keyedCookiesOf(request) !== keyedCookiesOf(reader)) return false;
   const { cookie, ...stripped } = reader.headers;
-  const mayStrip =
-    page.rule.stripCookies && whole.status === 200 && !keyedNamesOf(arrival).includes('cookie');
+  const mayStrip = page.rule.stripCookies && whole.status === 200 && !varyOf(arrival).includes('cookie');
   return [...formsOf(page, reader), ...(mayStrip ? [stripped] : [])].some((headers) => {
     const isSame = (name: string) => request.headers[name] === headers[name];
-    if (!keyedNamesOf(arrival).every(isSame)) return false;
+    if (!varyOf(arrival).every(isSame)) return false;
     return PERSONAL_HEADERS.every(isSame) || (whole.status === 200 && isShareable(arrival));
   });
 }
