@@ -146,7 +146,9 @@ export function whyNotCrossing(
   if (!hasCredentials || personalOf(sent.lines, policy.names).length > 0) return why;
   // Such a request could not revalidate a response without a lifetime, so each would store it again.
   const isUseful = policy.lifetimeMs > 0 || policy.limits.whileRevalidate > 0;
-  if (status === 200 && isUseful && speaksForAll(request, sent)) return undefined;
+  // The origin has got the cookies that `key.cookies` leaves out of the variant.
+  const variesByCookies = request.cookies.length > 0 && policy.names.includes('cookie');
+  if (status === 200 && isUseful && !variesByCookies && speaksForAll(request, sent)) return undefined;
   return sent.hasAuthorization ? 'authorization' : (why ?? 'cookie');
 }
 

@@ -60,7 +60,7 @@ export interface Miss {
   readonly why: Forwarded;
   /** Whether the request has already waited for the miss rate of its network. */
   readonly isDelayed: boolean;
-  /** Whether the head of the file is fresh, and only slices are missing. */
+  /** Whether the head of the file is fresh, and only slices are missing. That head is then no reply. */
   readonly lacksSlices?: boolean;
   /** Whether its client has already got a stale response. */
   readonly isBackground?: boolean;
@@ -383,9 +383,10 @@ export class Outcomes {
 
   /** Returns the reply with a stale response after a failure of the origin, if the request may get one. */
   staleAfter(
-    { exchange: { request, resolved }, stale }: Miss,
+    { exchange: { request, resolved }, stale, lacksSlices }: Miss,
     failure: PresageError | number,
   ): Reply | undefined {
+    if (lacksSlices) return undefined;
     // A purge, or a response from a peer, may have arrived during the failed request.
     const held = heldAfterFailure(this.#context, resolved, request.lines, stale?.stored);
     if (!held || !this.#context.stalePolicy.allows(held, request.lines)) return undefined;

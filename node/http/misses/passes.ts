@@ -271,7 +271,8 @@ export class Passes {
   /** Returns the reply with a file that the origin has removed, if `keepRemoved` keeps it. */
   #kept({ miss, sent, isSolitary }: Pass, fetched: Fetched): Promise<Reply | undefined> | undefined {
     const { key, effectiveRules } = sent.resolved;
-    if (isSolitary || !isRemoval(effectiveRules.settings, key, fetched.response)) return undefined;
+    if (isSolitary || miss.lacksSlices || !isRemoval(effectiveRules.settings, key, fetched.response))
+      return undefined;
     const { cache, fills } = this.#parts;
     const wanted = fillFor('client', sharedRequest(this.#context, miss.exchange));
     const asking = { invalidated: false, awaited: Promise.resolve() };

@@ -173,7 +173,7 @@ describe('A page behind a login check', () => {
     const cookies = ['plugin=a', 'plugin=b', '_ga=1', 'plugin=c', '_ga=2', 'plugin=d', '_ga=3'];
     for (const cookie of cookies)
       expect(await get({ cookie })).toBe(cookie.startsWith('_') ? 'everyone' : cookie);
-    expect(senders()).toEqual(cookies.filter((cookie) => !/_ga=[23]/.test(cookie)));
+    expect(senders()).toEqual(['plugin=a', 'plugin=b', '_ga=1', 'plugin=c', 'none', 'plugin=d']);
   });
 });
 

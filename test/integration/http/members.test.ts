@@ -59,6 +59,28 @@ it('does not mix the public and the private version of a file with one ETag', as
   expect((await get()).text.includes('M')).toBe(false);
 });
 
+it('does not send the head of a file in place of missing slices while the origin fails', async () => {
+  const { get } = await begin(({ headers }, response) => {
+    if (headers.authorization) return void response.writeHead(503).end();
+    response.writeHead(206, {
+      etag: '"a"',
+      'cache-control': 'max-age=60',
+      'content-range': `bytes 0-${(1 << 20) - 1}/${12 << 20}`,
+    });
+    response.end(Buffer.alloc(1 << 20));
+  });
+  await get({ range: `bytes=0-${(1 << 20) - 1}` });
+  expect((await get({ ...TOKEN, range: 'bytes=9000000-' })).status).toBe(503);
+});
+
+it('does not share a response that varies by an analytics cookie outside key.cookies', async () => {
+  const { get } = await begin(({ headers }, response) => {
+    response.writeHead(200, { 'cache-control': 'max-age=60', vary: 'cookie' }).end(headers.cookie);
+  }, 'key.cookies = []');
+  await get({ cookie: '_ga=alice' });
+  expect((await get()).text).toBe('');
+});
+
 it('does not take must-revalidate for a permission to share the response to a token', async () => {
   const { get } = await begin(({ headers }, response) => {
     response
