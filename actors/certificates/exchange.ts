@@ -40,6 +40,8 @@ export interface ExchangeDeps {
 
 /** Compares certificates with the other PoPs that a site allows, and fetches better ones with their keys. */
 export class CertificateExchange {
+  /** When a certificate of a peer was last installed, Unix ms. */
+  receivedAt = 0;
   readonly #deps: ExchangeDeps;
   readonly #context: ActorContext<never>;
   /** The last reports of each peer. A peer whose last call failed has `undefined`. */
@@ -204,6 +206,7 @@ export class CertificateExchange {
       directory === LETS_ENCRYPT ||
       (current?.directory === directory && chains.isTrusted(current.certificate));
     if (needsTrust && !chains.isTrusted(offered.certificate)) throw refuse('is not from a trusted authority');
+    this.receivedAt = now;
     holdings.install(wanted, offered);
     log.info('certificate received', { site, peer, id: offered.id });
   }

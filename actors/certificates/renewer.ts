@@ -10,6 +10,7 @@ import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import { lasts } from '../../protocol/core/clock-steps.ts';
 import { coded, type PresageError } from '../../protocol/core/errors.ts';
 import type { PopId, SiteId } from '../../protocol/core/ids.ts';
+import { sleep } from '../../protocol/core/ports/waiting.ts';
 import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { begin, Routine, type Steps, wait } from '../kernel/steps.ts';
 import type { Authority } from './authority.ts';
@@ -32,6 +33,8 @@ import { RenewalWindows } from './renewal-windows.ts';
 /** Intervals at which a PoP compares all certificates with its peers, and those that are due, real ms. */
 const COMPARE_ALL_MS = 3_600_000;
 const COMPARE_DUE_MS = 60_000;
+/** Least time between two rounds for each site that is due, real ms. */
+const PAUSE_PER_DUE_MS = 20;
 /** Longest wait after the start for PoPs that may be starting too. Each of them would otherwise order. */
 const SETTLE_MS = 30_000;
 /** Delay after a failed revocation, real ms. */
@@ -275,6 +278,8 @@ class CertificateRenewer implements Behavior<Message> {
       yield* wait(this.#join(wanted));
     }
     for (const wanted of holdings.wanted.values()) yield* this.#revokeExposed(wanted);
+    // Each certificate that arrives starts a round, which compares all that are still due with all peers.
+    if (due.length > 1 && !hasWaited) yield* wait(sleep(clock, due.length * PAUSE_PER_DUE_MS));
     const times = [...holdings.wanted.values()].map((wanted) => this.#nextTime(wanted));
     return Math.min(this.#compared.againAt, ...times) - clock.now();
   }
@@ -320,10 +325,14 @@ class CertificateRenewer implements Behavior<Message> {
       };
     if (!reason) return undefined;
     const { since } = this.#causeOf(wanted);
-    const isPeerOrdering = this.#exchange.reportsOf(wanted).some(({ isOrdering }) => isOrdering);
+    const reports = this.#exchange.reportsOf(wanted);
+    const peersProgressedAt = reports.some(({ fault }) => fault?.detail)
+      ? undefined
+      : this.#exchange.receivedAt;
+    const isPeerOrdering = reports.some(({ isOrdering }) => isOrdering);
     const openAtPeer = this.#exchange.isOpenAtPeer(wanted) ? reason : undefined;
     const ahead = this.#exchange.ahead(wanted);
-    const turnAt = turnTime({ since, ahead, isPeerOrdering, openAtPeer, held, failure });
+    const turnAt = turnTime({ since, ahead, isPeerOrdering, peersProgressedAt, openAtPeer, held, failure });
     const isAlone = expectsPeers && peers.connected().length === 0;
     const isSettled = !isAlone && this.#exchange.hasHeardLeaders(wanted);
     return { reason, turnAt: Math.ceil(isSettled ? turnAt : Math.max(turnAt, this.#settledAt)) };

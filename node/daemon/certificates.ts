@@ -5,8 +5,10 @@ import type { Certifying } from '../../actors/supervision/parts.ts';
 import type { ActorReferences } from '../../actors/supervision/references.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
+import { sleep } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { type Problem, problem } from '../../protocol/core/problems.ts';
+import { MAX_OF_ISSUER } from '../../protocol/routing/text-record.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { ClusterDocuments } from '../cluster/documents.ts';
@@ -30,6 +32,8 @@ const PROOF_MS = 5 * 60_000;
 const CONFIRM_MS = 10_000;
 /** Maximum number of proofs in one request. They must fit into one gossip message. */
 const PROOFS_MAX = 12;
+/** Interval at which an order checks whether its proofs have room, real ms. */
+const ROOM_MS = 1_000;
 
 export interface AutomaticCertificates {
   readonly holdings: Holdings;
@@ -121,7 +125,7 @@ function authorityOf(
     const request = { kind: store.texts.name, bodies, wait: true, waitMs: CONFIRM_MS };
     return actors().notices.ask<unknown>((reply) => ({ type: 'issue', request, reply }), 2 * CONFIRM_MS);
   };
-  return certificateAuthority({
+  const authority = certificateAuthority({
     popKey: privateKey,
     signal,
     nameInZones: (name) =>
@@ -131,6 +135,21 @@ function authorityOf(
       await Promise.all(starts.map((at) => issue(proofs.slice(at, at + PROOFS_MAX))));
     },
   });
+  return {
+    advise: (held) => authority.advise(held),
+    revoke: (held) => authority.revoke(held),
+    async order(order) {
+      // With many sites, earlier proofs fill the room for short-lived records, and the order would fail. They soon expire.
+      const latest = clock.monotonic() + PROOF_MS;
+      while (
+        store.texts.size + order.names.length > MAX_OF_ISSUER &&
+        clock.monotonic() < latest &&
+        !signal.aborted
+      )
+        await sleep(clock, ROOM_MS);
+      return authority.order(order);
+    },
+  };
 }
 
 /** Returns an ACME client that is loaded on first use, because most PoPs have no automatic certificates. */

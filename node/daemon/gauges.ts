@@ -17,8 +17,9 @@ import type { Pop } from './pop.ts';
 
 /** Longest wait of a scrape for an actor, real ms. */
 const ASK_MS = 1_000;
-/** Maximum number of reported TLS certificates. Those that expire first are reported. */
+/** Maximum number of reported TLS certificates of each kind, and of both: a metric has 256 series. Those that expire first are reported. */
 const CERTIFICATES_MAX = 200;
+const BOTH_KINDS_MAX = 255;
 
 interface Parts extends Pick<Pop, 'actors' | 'store' | 'operator' | 'network'> {
   readonly config: Config;
@@ -123,7 +124,7 @@ export async function sampleCertificates(
       .flatMap((site) => holdings.of(site).current ?? [])
       .map(({ names: [name = ''], notAfter }) => ({ labels: { kind: 'auto', name }, value: notAfter / 1000 }))
       .sort((a, b) => b.value - a.value)
-      .slice(-CERTIFICATES_MAX);
+      .slice(-Math.min(CERTIFICATES_MAX, BOTH_KINDS_MAX - served.length));
   metrics.sample('certificate_expiry_timestamp_seconds', () => [
     ...(membership ? [own()] : []),
     ...served,

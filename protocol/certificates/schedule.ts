@@ -23,6 +23,8 @@ const LAST_DELAY_MS = 6 * HOUR_MS;
 const RETRY_AFTER_MAX_MS = 7 * 24 * HOUR_MS;
 /** Turns for which PoPs wait for a peer's open order if they need the certificate now. */
 const OPEN_TURNS = 3;
+/** Most turns for which they wait for peers that are busy with other sites. */
+const BUSY_TURNS = 24;
 /** Time after which an open order that keeps failing is given up. Let's Encrypt allows another one every 34 hours. */
 const OPEN_MS = 34 * HOUR_MS;
 export const DETAIL_MAX = 400;
@@ -86,6 +88,8 @@ export interface Situation {
   /** Number of reachable PoPs that rank before this one. */
   readonly ahead: number;
   readonly isPeerOrdering: boolean;
+  /** When this PoP last got any certificate from a peer, unless a peer has failed to order this one. */
+  readonly peersProgressedAt?: number | undefined;
   /** Set to why the certificate is due if a peer, even a lost one, has an open order for it. */
   readonly openAtPeer?: OrderReason | undefined;
   readonly held: Issued | undefined;
@@ -93,7 +97,8 @@ export interface Situation {
 }
 
 /** Returns when this PoP orders. */
-export function turnTime({ since, ahead, isPeerOrdering, openAtPeer, held, failure }: Situation): number {
+export function turnTime(situation: Situation): number {
+  const { since, ahead, isPeerOrdering, peersProgressedAt = 0, openAtPeer, held, failure } = situation;
   // A certificate that lasts an hour must not expire while PoPs wait for each other.
   const turnMs = held ? Math.min(TURN_MS, lifetimeOf(held) / 20) : TURN_MS;
   // A peer that claims to order forever costs only one turn.
@@ -102,7 +107,19 @@ export function turnTime({ since, ahead, isPeerOrdering, openAtPeer, held, failu
   if (openAtPeer === 'renewal' && held)
     wait = Math.max(turnMs, Math.min(lifetimeOf(held) / 20, (held.notAfter - since) / 2));
   else if (openAtPeer) wait = OPEN_TURNS * turnMs;
-  return Math.max(since + ahead * turnMs, failure?.retryAt ?? 0) + wait;
+  // A peer that is working through hundreds of sites keeps its turn. Those behind it would all order the same one.
+  const start =
+    ahead > 0
+      ? Math.max(
+          since,
+          Math.min(
+            peersProgressedAt,
+            since + BUSY_TURNS * turnMs,
+            held ? (since + held.notAfter) / 2 : Number.POSITIVE_INFINITY,
+          ),
+        )
+      : since;
+  return Math.max(start + ahead * turnMs, failure?.retryAt ?? 0) + wait;
 }
 
 /** Whether to give up an open order after this error, so that the next attempt orders again. */

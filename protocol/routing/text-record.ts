@@ -30,7 +30,7 @@ const NAME_CHARACTERS = 253;
 /** Records of the whole cluster, bounded because each may live for a day. */
 export const MAX_TEXT_RECORDS = 1_024;
 /** Records of one issuer, so that a faulty PoP leaves room for the others. */
-const MAX_OF_ISSUER = MAX_TEXT_RECORDS / 4;
+export const MAX_OF_ISSUER = MAX_TEXT_RECORDS / 4;
 /** Records of one name. An ACME client sets two values: for the name and its wildcard. */
 const MAX_OF_NAME = 16;
 

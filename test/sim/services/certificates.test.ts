@@ -79,3 +79,12 @@ describe('The actor for certificates', () => {
     expect([ids(), cluster.authority.orders.length]).toEqual([[expect.any(String)], 2]);
   });
 });
+
+it('Many certificates take one order each, although their proofs do not fit at once and a turn is too short', async () => {
+  const hosts = Array.from({ length: 30 }, (_, at) => `h${at}.example`);
+  cluster = await new ServedCluster({ certificate: 'auto', hosts }, { moreSites: 39 }).start();
+  const held = () => cluster.pops.map(({ running }) => running?.certificates.holdings.served().length ?? 0);
+  for (let minute = 0; minute < 40 && Math.min(...held()) < 40; minute += 1) await cluster.pass(60_000);
+  expect(held()).toEqual([40, 40, 40]);
+  expect(cluster.authority.orders).toHaveLength(40);
+});

@@ -9,7 +9,7 @@ import { VirtualNetwork } from '../world/links.ts';
 import { ClusterNetwork } from '../world/network.ts';
 import { bodyOf, type OriginResource, VirtualOrigin } from '../world/origin.ts';
 import { SharedWork } from '../world/planner.ts';
-import { SimulatedPop } from '../world/pop.ts';
+import { SimulatedPop, type SimulatedPopOptions } from '../world/pop.ts';
 import { SeededDraws } from '../world/random.ts';
 
 export const HOST = STALE_HOST;
@@ -29,14 +29,23 @@ export const FILES: readonly NamedFile[] = RESOURCES.map((resource) => ({
   size: resource.size,
 }));
 
+interface ServedOptions {
+  /** Number of further sites like the first. */
+  readonly moreSites?: number;
+  readonly morePops?: number;
+  /** Those of the third PoP. */
+  readonly lies?: SimulatedPopOptions['lies'];
+}
+
 /** Three PoPs, an origin and a certificate authority, on virtual time. */
 export class ServedCluster {
-  readonly pops: readonly [SimulatedPop, SimulatedPop, SimulatedPop];
+  readonly pops: readonly [SimulatedPop, SimulatedPop, SimulatedPop, ...SimulatedPop[]];
   readonly origin: VirtualOrigin;
+  readonly network: ClusterNetwork;
   readonly authority = new VirtualAuthority();
   readonly #clock = new VirtualClock();
 
-  constructor(site: Partial<Site> = {}) {
+  constructor(site: Partial<Site> = {}, { moreSites = 0, morePops = 0, lies }: ServedOptions = {}) {
     const { authority } = this;
     const clock = this.#clock;
     const draws = new SeededDraws(1);
@@ -44,6 +53,7 @@ export class ServedCluster {
     const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, conditions);
     const revocations = { read: readRevocations };
     const network = new ClusterNetwork(links, { clock, random: draws.apart().random, revocations });
+    this.network = network;
     this.origin = new VirtualOrigin(RESOURCES, draws.apart().random, { minMs: 50, maxMs: 400, failures: 0 });
     const base = loadConfig({ env: {}, cwd: '/' });
     const config = {
@@ -53,7 +63,20 @@ export class ServedCluster {
       memory: { ...base.memory, history: 8 << 20 },
     };
     const shared = { config, clock, network, origin: this.origin, authority, work: new SharedWork() };
-    const credentials = credentialsOf(3, 3, { ...charterOf(30_000, 1, site), acme: SIMULATED_ACME });
+    const charter = charterOf(30_000, 1, site);
+    const copies = charter.sites.slice(0, 1).flatMap((first) =>
+      Array.from({ length: moreSites }, (_, at) => ({
+        ...first,
+        id: `s${at}` as Site['id'],
+        hosts: first.hosts.map((host) => `s${at}.${host}`),
+        secret: hash('sha256', `${at}`, 'buffer'),
+      })),
+    );
+    const credentials = credentialsOf(3 + morePops, 3 + morePops, {
+      ...charter,
+      sites: [...charter.sites, ...copies],
+      acme: SIMULATED_ACME,
+    });
     const popOf = (index: number) =>
       new SimulatedPop({
         ...shared,
@@ -61,11 +84,12 @@ export class ServedCluster {
         credentials: credentials[index]!,
         random: draws.apart().random,
         disk: { minMs: 1, maxMs: 1 },
+        lies: index === 2 ? lies : undefined,
         speed: 1,
         logLines: 20,
         happened: () => undefined,
       });
-    this.pops = [popOf(0), popOf(1), popOf(2)];
+    this.pops = [popOf(0), popOf(1), popOf(2), ...Array.from({ length: morePops }, (_, at) => popOf(3 + at))];
   }
 
   /** Starts PoPs, and lets some time pass. */
