@@ -1,5 +1,5 @@
 import { canarySites, changedSites, hasNewRoutes } from '../../../protocol/admin/canary/canary-sites.ts';
-import { effectOf, sumOfEffects } from '../../../protocol/admin/canary/effect.ts';
+import { effectOf, reportedEffect, sumOfEffects } from '../../../protocol/admin/canary/effect.ts';
 import type { CanaryReport, Effect, Preview } from '../../../protocol/admin/canary/reports.ts';
 import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
 import { judge, type SiteFigures, sumOfFigures } from '../../../protocol/admin/canary/verdict.ts';
@@ -85,7 +85,7 @@ export class Canary {
     const { sample, unreachable } = this.#deps;
     const periods = [...this.#counts.periods, this.#counts.open()];
     return {
-      effect: await this.#predict(next, requests ?? sample.requests()),
+      effect: reportedEffect(await this.#predict(next, requests ?? sample.requests())),
       traffic: figuresIn(periods, changedSites(this.#active, next)).requests,
       unreachable: await unreachable(this.#active, next),
     };

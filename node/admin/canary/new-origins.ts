@@ -3,25 +3,48 @@ import { connect } from 'node:net';
 import { ORIGINS_MAX, type Preview } from '../../../protocol/admin/canary/reports.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { coded } from '../../../protocol/core/errors.ts';
+import { forEachOf } from '../../../protocol/core/ports/waiting.ts';
 import { routesOf } from '../../../protocol/sites/origins.ts';
 
 /** Time that an origin has to accept a connection, real ms. */
 const CONNECT_MS = 4_000;
+const CONCURRENCY = 64;
+/** Time within which connections begin, real ms. The reply must come before the operator's call ends. */
+const BEGIN_MS = 18_000;
 
 const originsIn = (sites: readonly Site[]): Set<string> =>
   new Set(sites.flatMap(routesOf).flatMap(({ origin }) => origin));
 
-/** Opens and closes a connection to each origin that only `after` has. Sends no request. Returns those that fail. */
+/**
+ * Opens and closes a connection to each origin that only `after` has. Sends no request. Returns those that fail, first
+ * those that leave a running site without any origin. One that was not tried in time fails too.
+ */
 export async function unreachableOrigins(
   before: readonly Site[],
   after: readonly Site[],
 ): Promise<Preview['unreachable']> {
   const known = originsIn(before);
-  const added = [...originsIn(after)].filter((origin) => !known.has(origin)).slice(0, ORIGINS_MAX);
-  return (await Promise.all(added.map(failureOf))).flat();
+  const ids = new Set(before.map(({ id }) => id));
+  const running = after.filter(({ id }) => ids.has(id));
+  const added = [...originsIn([...running, ...after])].filter((origin) => !known.has(origin));
+  const deadline = performance.now() + BEGIN_MS;
+  const reasons = new Map<string, string | undefined>();
+  await forEachOf(added, CONCURRENCY, async (origin) => {
+    reasons.set(
+      origin,
+      performance.now() < deadline ? await failureOf(origin) : 'not tried, because the others took too long',
+    );
+  });
+  const fatal = running
+    .flatMap(routesOf)
+    .flatMap(({ origin }) => (origin.every((one) => reasons.get(one)) ? origin : []));
+  return [...new Set([...fatal, ...added])]
+    .map((origin) => ({ origin, reason: reasons.get(origin) ?? '' }))
+    .filter(({ reason }) => reason)
+    .slice(0, ORIGINS_MAX);
 }
 
-async function failureOf(origin: string): Promise<Preview['unreachable']> {
+async function failureOf(origin: string): Promise<string | undefined> {
   const signal = AbortSignal.timeout(CONNECT_MS);
   try {
     const { hostname, port, protocol } = new URL(origin);
@@ -29,9 +52,9 @@ async function failureOf(origin: string): Promise<Preview['unreachable']> {
     const socket = connect({ host, port: Number(port || (protocol === 'https:' ? 443 : 80)), signal });
     await once(socket, 'connect');
     socket.on('error', () => undefined).destroy();
-    return [];
+    return undefined;
   } catch (error) {
     const reason = (error as NodeJS.ErrnoException).code ?? coded(error).message;
-    return [{ origin, reason: signal.aborted ? 'no reply' : reason }];
+    return signal.aborted ? 'no reply' : reason;
   }
 }

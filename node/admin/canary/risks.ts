@@ -1,6 +1,7 @@
 import { removedHosts } from '../../../protocol/admin/canary/canary-sites.ts';
 import { effectOf, shareOf } from '../../../protocol/admin/canary/effect.ts';
 import type { Effect, Preview } from '../../../protocol/admin/canary/reports.ts';
+import { ORIGINS_MAX } from '../../../protocol/admin/canary/reports.ts';
 import { type SampledRequest, testsHiddenValue } from '../../../protocol/admin/canary/sample.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Rule } from '../../../protocol/cluster/charter/rule.ts';
@@ -51,7 +52,10 @@ export function assess(
     );
     risks.push(...risksIn(guessed, id, () => `${id} has no recent requests, but a request for ${ANY_PATH}`));
   }
-  const warnings: string[] = [];
+  const warnings =
+    unreachable.length < ORIGINS_MAX
+      ? []
+      : [`further origins may fail too: a PoP lists only ${ORIGINS_MAX}, the worst first`];
   for (const site of after) {
     const known = old.ofId(site.id);
     for (const { origin } of routesOf(site)) {

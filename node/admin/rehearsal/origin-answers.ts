@@ -15,6 +15,8 @@ import { endToEnd, type Fields, linesOf } from '../../http/semantics/fields.ts';
 /** Limits of one rehearsal at one PoP: requests, and the time within which they begin, real ms. */
 const REQUESTS_MAX = 200;
 const BEGIN_MS = 8_000;
+/** What each changed site gets at least. The time of all sites must fit into one call of the operator. */
+export const PER_SITE = { requests: 4, ms: 8 };
 /** Limits of one response. Of a longer body, the start and the length count. */
 export const RESPONSE_MS = 3_000;
 const BODY_BYTES = 256 * 1024;
@@ -80,14 +82,16 @@ export class OriginAnswers {
   sent = 0;
   readonly #origin: OriginClient | undefined;
   readonly #clock: Clock;
-  readonly #startedAt: number;
+  readonly #requestsMax: number;
+  readonly #deadline: number;
   readonly #known = new Map<string, Promise<Answer | undefined>>();
 
   /** Without a client, there are no answers. */
-  constructor(origin: OriginClient | undefined, clock: Clock) {
+  constructor(origin: OriginClient | undefined, clock: Clock, sites = 0) {
     this.#origin = origin;
     this.#clock = clock;
-    this.#startedAt = clock.monotonic();
+    this.#requestsMax = Math.max(REQUESTS_MAX, sites * PER_SITE.requests);
+    this.#deadline = clock.monotonic() + BEGIN_MS + sites * PER_SITE.ms;
   }
 
   /** Sends each request once for each `attempt`. Returns undefined beyond the limits. Never rejects. */
@@ -100,8 +104,7 @@ export class OriginAnswers {
 
   async #ask(request: OriginRequest): Promise<Answer | undefined> {
     const startedAt = this.#clock.monotonic();
-    if (!this.#origin || this.sent >= REQUESTS_MAX || startedAt - this.#startedAt > BEGIN_MS)
-      return undefined;
+    if (!this.#origin || this.sent >= this.#requestsMax || startedAt > this.#deadline) return undefined;
     this.sent += 1;
     const signal = new Cancellation();
     const failure = (error: string) => ({

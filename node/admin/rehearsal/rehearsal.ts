@@ -7,6 +7,7 @@ import {
   type Finding,
   type Harm,
   LISTED_MAX,
+  listedDoubts,
   type Rehearsal,
   TEXT_MAX,
 } from '../../../protocol/admin/rehearsal/report.ts';
@@ -25,7 +26,7 @@ import type { OriginClient } from '../../http/origins/origin.ts';
 import type { Store } from '../../storage/storage.ts';
 import { dnsHarms, popHarms } from './entrance-harms.ts';
 import { type Entrances, namedHostsOf } from './entrances.ts';
-import { OriginAnswers, originRequestOf, wayOf } from './origin-answers.ts';
+import { OriginAnswers, originRequestOf, PER_SITE, wayOf } from './origin-answers.ts';
 import { OriginHarms, type Verdict } from './origin-harms.ts';
 import { harmBySharing, isShared } from './sharing.ts';
 import { isInUse, playOf, type StoreSample, sampleStore } from './stored-responses.ts';
@@ -46,6 +47,8 @@ import { isInUse, playOf, type StoreSample, sampleStore } from './stored-respons
 const FINDINGS_MAX = 4;
 const COMPARED_MAX = 32;
 const HOMES_MAX = 3;
+/** With many origins, one comparison is in flight for each such number of them. */
+const ORIGINS_PER_REQUEST = 16;
 /** Number of comparisons that run at once, and the time within which they begin, real ms. */
 const CONCURRENCY = 4;
 const COMPARE_MS = 2_500;
@@ -124,13 +127,13 @@ class Run {
       if (clock.monotonic() > deadline) this.#doubts.add('too many sites have changed to rehearse them all');
       else comparisons.push(await this.#playSite(new SiteChange(old, next), recent.get(old) ?? [], stored));
     }
-    const answers = new OriginAnswers(origin, clock);
-    await this.#ask(inTurns(comparisons), answers);
+    const answers = new OriginAnswers(origin, clock, comparisons.length);
+    await this.#ask(comparisons, answers);
     return {
       played: this.#played,
       fetched: answers.sent,
       findings: inTurns([...this.#findings.values()]).slice(0, LISTED_MAX),
-      doubts: [...this.#doubts].slice(0, LISTED_MAX).map((one) => one.slice(0, TEXT_MAX)),
+      doubts: listedDoubts([...this.#doubts]).map((one) => one.slice(0, TEXT_MAX)),
       cache: this.#cache,
     };
   }
@@ -267,14 +270,16 @@ class Run {
     return key !== undefined && this.#deps.store.replicas.catalogue.has(key16Of(key, change.old.secret));
   }
 
-  async #ask(comparisons: readonly Comparison[], answers: OriginAnswers): Promise<void> {
+  async #ask(bySite: readonly Comparison[][], answers: OriginAnswers): Promise<void> {
     const { clock, edge } = this.#deps;
     const { via, deps } = edge.core.context;
     const harms = new OriginHarms(this.#before, this.#after, answers, via);
-    const deadline = clock.monotonic() + COMPARE_MS;
+    const deadline = clock.monotonic() + COMPARE_MS + bySite.length * PER_SITE.ms;
     /** Whether any answer has told something about the requests that a rule sends on their way. */
     const shown = new Map<string, boolean>();
-    await forEachOf(comparisons, CONCURRENCY, async ({ scene, how }) => {
+    const origins = new Set(bySite.flat().map(({ scene }) => scene.next.origins?.[0])).size;
+    const concurrency = Math.max(CONCURRENCY, Math.ceil(origins / ORIGINS_PER_REQUEST));
+    await forEachOf(inTurns(bySite), concurrency, async ({ scene, how }) => {
       const { play, change, next } = scene;
       let verdict: Verdict = 'unknown';
       if (clock.monotonic() < deadline) verdict = await harms[how](scene).catch(unlessMalformed);

@@ -98,12 +98,22 @@ export function sumOfEffects(effects: readonly Effect[]): Effect {
     shifts.set(key, { ...shift, requests: (shifts.get(key)?.requests ?? 0) + shift.requests });
   }
   const share = ({ site, requests }: Shift) => requests / (sites.get(site)?.requests ?? 1);
-  const largest = [...shifts.values()].sort((a, b) => share(b) - share(a)).slice(0, SHIFTS_MAX);
   return {
     requests: effects.reduce((sum, { requests }) => sum + requests, 0),
     sites: [...sites.values()],
-    shifts: largest,
+    shifts: [...shifts.values()].sort((a, b) => share(b) - share(a)),
   };
+}
+
+/** The kinds of change that can make a charter risky. */
+const HARMFUL: readonly Shift['kind'][] = ['loop', 'error', 'bypass'];
+
+/** Returns an effect that fits into a reply. Harmful changes stay first, so that 300 new origins do not hide one error. */
+export function reportedEffect(effect: Effect): Effect {
+  const harmful = effect.shifts.filter(({ kind }) => HARMFUL.includes(kind));
+  const ranked = new Set([...harmful.filter(({ kind }) => kind === 'loop'), ...harmful, ...effect.shifts]);
+  const kept = new Set([...ranked].slice(0, SHIFTS_MAX));
+  return { ...effect, shifts: effect.shifts.filter((shift) => kept.has(shift)) };
 }
 
 /** Returns the share of a site's requests with one of these kinds of change. For `bypass`, of its cacheable ones. */

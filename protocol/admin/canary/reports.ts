@@ -44,7 +44,11 @@ const effect = v.object({
     2 * SITES_MAX + 1,
     'The sites with requests',
   ),
-  shifts: list(shift, SHIFTS_MAX, 'What would change, the largest share of a site first'),
+  shifts: list(
+    shift,
+    SHIFTS_MAX,
+    'What would change, the largest share of a site first. Of more than 256, harmless ones are left out.',
+  ),
 });
 /** What a new charter would change for some requests. */
 export type Effect = v.InferOutput<typeof effect>;

@@ -77,12 +77,12 @@ export function sumOfRehearsals(all: readonly PopRehearsal[]): Rehearsed {
       ...same[0]!.one,
       pops: same.map(({ pop }) => pop).sort(),
     })),
-    doubts: [
+    doubts: listedDoubts([
       ...(absent.length > 0
         ? [`no rehearsal at ${absent.sort().join(', ')}: no reply, or an older release`]
         : []),
       ...new Set(reports.flatMap(({ doubts }) => doubts)),
-    ].slice(0, LISTED_MAX),
+    ]),
     cache: [...cache].map(([id, same]) => ({
       site: id,
       stored: sum(same, 'stored'),
@@ -93,3 +93,12 @@ export function sumOfRehearsals(all: readonly PopRehearsal[]): Rehearsed {
     })),
   };
 }
+
+/** Returns as many doubts as a report holds. The last one then says that there are more. */
+export const listedDoubts = (doubts: string[]): string[] =>
+  doubts.length > LISTED_MAX
+    ? [
+        ...doubts.slice(0, LISTED_MAX - 1),
+        `at least ${doubts.length - LISTED_MAX + 1} more doubts are not listed`,
+      ]
+    : doubts;
