@@ -28,6 +28,9 @@ export interface PurgeLogDeps {
   roster(): readonly PopId[];
 }
 
+/** A purge with the numbers of its notices. */
+export type NumberedPurge = Omit<LoggedPurge, 'seq' | 'receipts'> & { readonly seqs: readonly number[] };
+
 /** A recent purge for which acknowledgments are outstanding. */
 interface OpenPurge {
   readonly purge: LoggedPurge;
@@ -57,16 +60,29 @@ export class PurgeLog {
     return log;
   }
 
-  /** Logs a purge whose notices have these numbers. Never throws, because the purge is in effect anyway. */
-  async add(given: Omit<LoggedPurge, 'seq' | 'receipts'>, seqs: readonly number[]): Promise<void> {
-    const key = keyOf(++this.#position);
-    const target =
-      given.target.length > MAX_TARGET_LENGTH
-        ? `${given.target.slice(0, MAX_TARGET_LENGTH - 1)}…`
-        : given.target;
-    const receipts = this.#deps.roster().map((pop) => ({ pop, acknowledged: false, afterMs: null }));
-    const purge = this.#update(key, { purge: { ...given, target, seq: Math.max(...seqs), receipts }, seqs });
-    await this.#table.put(key, purge).catch(this.#failed);
+  /**
+   * Logs purges in one write. `known` has the delay of the PoPs that have acknowledged all of them, ms. Never throws, because
+   * they are in effect anyway.
+   */
+  async add(purges: readonly NumberedPurge[], known?: ReadonlyMap<string, number>): Promise<void> {
+    const receipts = this.#deps.roster().map((pop) => {
+      const afterMs = known?.get(pop);
+      return {
+        pop,
+        acknowledged: afterMs !== undefined,
+        afterMs: afterMs === undefined ? null : Math.round(afterMs),
+      };
+    });
+    const writes = purges.map(({ seqs, ...given }): TableWrite<LoggedPurge> => {
+      const key = keyOf(++this.#position);
+      const target =
+        given.target.length > MAX_TARGET_LENGTH
+          ? `${given.target.slice(0, MAX_TARGET_LENGTH - 1)}…`
+          : given.target;
+      const purge = { ...given, target, seq: Math.max(...seqs), receipts };
+      return { type: 'put', key, value: this.#update(key, { purge, seqs }) };
+    });
+    if (writes.length > 0) await this.#table.batch(writes).catch(this.#failed);
   }
 
   /** Returns purges, newest first, but no more than fit into a reply to a peer. */

@@ -4,6 +4,7 @@ import { ObservationBuffer } from '../../actors/demand/observer.ts';
 import { VoteGuard } from '../../actors/demand/vote-guard.ts';
 import { ActorSystem } from '../../actors/kernel/system.ts';
 import type { PopAddresses } from '../../actors/routing/members.ts';
+import { PurgeQueue } from '../../actors/storage/purge-queue.ts';
 import { WritePurger } from '../../actors/storage/write-purger.ts';
 import { type Actors, startActors } from '../../actors/supervision/actors.ts';
 import type {
@@ -32,6 +33,8 @@ import type { World } from '../../protocol/core/ports/world.ts';
 import { HISTORY_BYTES } from '../../protocol/demand/history.ts';
 import { Location } from '../../protocol/placement/location.ts';
 import { newEstimates } from '../../protocol/placement/replica-utility.ts';
+import type { Purge } from '../../protocol/purge/invalidation/purge.ts';
+import type { Acknowledged } from '../../protocol/purge/notices/acknowledgments.ts';
 import { Drains } from '../../protocol/routing/drains.ts';
 import type { RoutingTable } from '../../protocol/routing/table.ts';
 import { Audience } from '../../protocol/sites/audience.ts';
@@ -125,6 +128,7 @@ export interface Pop extends PopBase {
   readonly edge: Edge;
   readonly served: ServedSites;
   readonly fronts: ClusterFronts;
+  readonly purgeQueue: PurgeQueue;
   readonly puller: Puller;
   readonly releases: PreloadCommands;
   readonly drafts: Drafts;
@@ -157,7 +161,7 @@ export type OnClose = (name: string, run: () => Promise<void> | void, deadlineMs
 const SAMPLE_MS = 500;
 /** Longest wait for this PoP to leave consensus, real ms. */
 const LEAVE_MS = 4_000;
-/** Longest wait for the purge of a write to be on disk, real ms. */
+/** Longest wait for a purge without a caller to be on disk, and for its acknowledgments, real ms. */
 const PURGE_MS = 4_000;
 
 /** Starts a PoP. Calls `failed` if its actors reach the restart limit. */
@@ -259,6 +263,17 @@ export async function startPop(
   };
   const puller = createPuller(config, base, world);
   const fronts = createFronts(config, identity, base, world, onClose);
+  const issue = (bodies: readonly Purge[], waitMs: number): Promise<Acknowledged> => {
+    const request = { kind: store.purges.name, bodies, wait: waitMs > 0, waitMs };
+    return actors.notices.ask((reply) => ({ type: 'issue', request, reply }), PURGE_MS + waitMs);
+  };
+  const purgeQueue = await PurgeQueue.open({
+    ...world,
+    database,
+    purges: store.purges,
+    issue: (bodies) => issue(bodies, PURGE_MS),
+    applied: (body) => fronts.own?.purged([{ body }]),
+  });
   const writes = new WritePurger({
     ...world,
     purges: store.purges,
@@ -267,10 +282,7 @@ export async function startPop(
     members: () => connections.census.others(),
     missedWrites: store.missedWrites,
     isStandalone: !network,
-    issue: async (purge) => {
-      const request = { kind: store.purges.name, bodies: [purge], wait: false };
-      await actors.notices.ask<unknown>((reply) => ({ type: 'issue', request, reply }), PURGE_MS);
-    },
+    issue: (purge) => issue([purge], 0),
   });
   const edge: Edge = createEdge(
     config,
@@ -308,6 +320,8 @@ export async function startPop(
   onClose('releases', () => releasing.close());
   onClose('leave', () => actors.agreement.ask<void>((reply) => ({ type: 'leave', reply }), LEAVE_MS));
   onClose('writes', () => writes.close());
+  purgeQueue.start();
+  onClose('waiting purges', () => purgeQueue.close());
 
   const hold = new WarmingHold({ ...connections, actors }, config.mirror.warmUp, world);
   void store.replicas.listed.then(() => {
@@ -321,6 +335,7 @@ export async function startPop(
   const pop = {
     ...base,
     known,
+    purgeQueue,
     puller,
     ...releasing.commands(),
     certificates,

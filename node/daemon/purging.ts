@@ -4,8 +4,9 @@ import { type LoggedPurge, PURGE_LOG_PROTOCOL } from '../../protocol/purge/inval
 import { PurgeApi } from '../admin/purge-api/api.ts';
 import { listenForPurges } from '../admin/purge-api/listener.ts';
 import { PurgeNetworks } from '../admin/purge-api/networks.ts';
-import { type PurgeNeeds, purge } from '../admin/rpc/methods/purge.ts';
+import { type PurgeNeeds, purgeOrderOf } from '../admin/rpc/methods/purge.ts';
 import { type PurgesNeeds, purges } from '../admin/rpc/methods/purges.ts';
+import { purgeTogether } from '../admin/rpc/results/purge-orders.ts';
 import type { Config } from '../config/config.ts';
 import { readTls } from '../http/tls/certificates.ts';
 import type { OnClose, Pop } from './pop.ts';
@@ -63,7 +64,6 @@ export async function openPurgeApi(
 ): Promise<string | undefined> {
   const { config, tokens, sites, clock, log, metrics } = daemon;
   const { listen } = config.purge;
-  // A purge continues when its client disconnects, because many plugins do not wait for the response.
   const { signal } = new AbortController();
   const { handle, answer } = new PurgeApi({
     tokens,
@@ -72,7 +72,8 @@ export async function openPurgeApi(
     clock,
     log,
     metrics,
-    purge: (params, caller) => purge.call(params, daemon, { signal, caller }),
+    orderOf: (wish) => purgeOrderOf(wish, daemon),
+    purge: (orders, options) => purgeTogether(daemon, orders, options),
     purges: (params) => purges.call(params, daemon, { signal }),
   });
   daemon.edge.purger = answer;

@@ -122,7 +122,7 @@ export const ERRORS = {
   ],
   PURGE_LIMITED: [
     'A PoP has exceeded its purge budget.',
-    'Repeat the purge in a second. To purge many URLs, use one prefix or surrogate key.',
+    'The purge reaches the other PoPs when the budget allows. To purge many URLs, use one prefix or surrogate key.',
   ],
   PEER_BUSY: [
     'A peer refused a request because its queue is full.',

@@ -4,10 +4,17 @@ import { startCluster } from '../e2e/cluster.ts';
 import { http, scratch } from '../e2e/daemon.ts';
 import { FileOrigin } from '../support/file-origin.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
+import { measureCosts } from './many-sites-costs.ts';
 
-export const USAGE = `npm run bench -- many-sites [--sites N] [--json]
-Purges a surrogate key in all sites of three real daemons, and measures the median and the longest wait of other work meanwhile.`;
-export const FLAGS = { sites: 'Number of sites; default 1000' };
+export const USAGE = `npm run bench -- many-sites [idle|bulk|traffic] [--pops N] [--sites N] [--against DIR] [--json]
+Purges a surrogate key in all sites of three real daemons, and measures the median and the longest wait of other work meanwhile.
+idle compares the processor time of idle PoPs with many and with five sites, in 30 regions. bulk measures that of a key in a bulk purge.
+traffic counts the bytes between simulated PoPs.`;
+export const FLAGS = {
+  sites: 'Number of sites; default 1000',
+  pops: 'Number of PoPs for traffic; default 64',
+  against: 'Another checkout, which idle and bulk measure too',
+};
 
 const RUNS = 3;
 /** Time in which new PoPs record all their sites, real ms. */
@@ -16,7 +23,11 @@ const SETTLE_MS = 15_000;
 const WATCH_MS = 2_000;
 const PAUSE_MS = 20;
 
-export async function run({ json, flags }: BenchOptions): Promise<BenchResult> {
+export async function run(options: BenchOptions): Promise<BenchResult> {
+  const { json, flags } = options;
+  const [load] = options.cases;
+  if (load === 'traffic') return (await import('./many-pops.ts')).measureTraffic(options);
+  if (load === 'idle' || load === 'bulk') return measureCosts(load, options);
   const cleanups: (() => unknown)[] = [];
   const origin = new FileOrigin();
   try {

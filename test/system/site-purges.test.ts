@@ -64,6 +64,14 @@ describe.runIf(installed('curl')).each(['1', '2'])(
       expect(await isHit(path)).toBe(false);
     });
 
+    it('accepts 40 purges of one prefix in a row, each with effect', async () => {
+      for (let round = 0; round < 20; round += 1) {
+        await until('it is stored', () => isHit('/category/1'));
+        expect(await send('PURGE /category/(.*)')).toEqual(['200', '200']);
+        expect(await isHit('/category/1')).toBe(false);
+      }
+    });
+
     it('refuses and logs a visitor, but accepts a token from anywhere', async () => {
       await until('it is stored', () => isHit('/d/1'));
       expect(await send('BAN /d/*', ...VISITOR)).toEqual(['405', '405']);

@@ -15,13 +15,15 @@ import type { HttpRequest, OwnResponse } from '../../http/messages/messages.ts';
 import type { Fields } from '../../http/semantics/fields.ts';
 import { readBody } from '../rpc/body.ts';
 import type { Call, Result } from '../rpc/methods/methods.ts';
+import type { PurgeWish } from '../rpc/methods/purge.ts';
+import type { PurgeOptions, PurgeOrder, PurgeOutcome } from '../rpc/results/purge-orders.ts';
 import { readFastlyPurge } from './fastly.ts';
 import type { PurgeNetworks } from './networks.ts';
 import { headersOf, type RemoteRequest, secretOf } from './request.ts';
 import { readVarnishPurge } from './varnish.ts';
 
 // Purges over HTTP. Content management systems already have plugins for Varnish and Fastly, so this API accepts their
-// requests, and translates them into calls of the RPC method `purge`.
+// requests, and carries them out as the RPC method `purge` does.
 //
 // A plugin sends `PURGE /news/` with its token to one PoP. That PoP issues the purge, and waits up to `WAIT_MS` for the
 // acknowledgments of the others. It responds with 200, or with 202 and the names of the missing PoPs. Requests with
@@ -30,12 +32,9 @@ import { readVarnishPurge } from './varnish.ts';
 // - A token purges only its own site.
 // - A sender in `purge.networks` needs no token for Varnish's methods. Fastly's routes always need one.
 // - Each sender has a rate limit. It is charged for a whole request before any of its purges is issued.
+// - Within that limit, nothing is refused. A purge above the budget of the PoP is queued, and its sender does not wait.
 
-/** Maximum number of surrogate keys in a request. Magento sends as many as fit into 7,680 bytes. */
-const KEYS_MAX = 4_096;
 const BODY_BYTES_MAX = 512 * 1024;
-/** Number of purges of one request that are issued concurrently. */
-const BATCH = 32;
 /** Longest wait for acknowledgments, real ms. WordPress abandons a request after five seconds. */
 const WAIT_MS = 3_000;
 /** The burst holds the keys of a shop that has changed all its products. Plugins do not repeat a refused purge. */
@@ -54,7 +53,6 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
   RPC_METHOD: 404,
   RPC_TOO_LARGE: 413,
   PURGE_RATE: 429,
-  PURGE_LIMITED: 429,
   INTERNAL: 500,
 };
 const EXTRA_HEADERS: Readonly<Record<number, Fields>> = {
@@ -69,9 +67,12 @@ export interface PurgeApiDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly metrics: Metrics;
-  purge(params: Call<'purge'>, caller: string): Promise<Result<'purge'>>;
+  orderOf(wish: PurgeWish): Promise<PurgeOrder>;
+  purge(orders: readonly PurgeOrder[], options: PurgeOptions): Promise<PurgeOutcome>;
   purges(params: Call<'purges'>): Promise<Result<'purges'>>;
 }
+
+type Purged = PurgeOutcome & { readonly orders: readonly PurgeOrder[] };
 
 interface Reply {
   readonly status: number;
@@ -153,7 +154,7 @@ export class PurgeApi {
       request,
       meant.flatMap(({ hosts }) => hosts),
     );
-    const calls = selectors.flatMap((selector): Call<'purge'>[] => {
+    const calls = selectors.flatMap((selector): PurgeWish[] => {
       if ('all' in selector && only === undefined)
         return meant.map(({ id }) => ({ all: true, soft, site: id }));
       const site = 'url' in selector || 'prefix' in selector ? sender.site : only;
@@ -186,21 +187,18 @@ export class PurgeApi {
     return { name: `token ${name}`, site, expiresAt };
   }
 
-  async #purge(calls: readonly Call<'purge'>[], sender: Sender): Promise<Result<'purge'>[]> {
-    const { clock } = this.#deps;
-    if (calls.length === 0 || calls.length > KEYS_MAX)
-      throw new PresageError('RPC_PARAMS', `expected 1 to ${KEYS_MAX} surrogate keys`);
-    this.#charge(sender, calls.length);
-    const deadline = clock.monotonic() + WAIT_MS;
-    const results: Result<'purge'>[] = [];
-    for (let at = 0; at < calls.length; at += BATCH) {
-      const timeoutMs = Math.max(1, Math.floor(deadline - clock.monotonic()));
-      const batch = calls
-        .slice(at, at + BATCH)
-        .map((call) => this.#deps.purge({ ...call, wait: true, timeoutMs }, sender.name));
-      results.push(...(await Promise.all(batch)));
-    }
-    return results;
+  async #purge(wishes: readonly PurgeWish[], sender: Sender): Promise<Purged> {
+    if (wishes.length === 0 || wishes.length > RATE.burst)
+      throw new PresageError('RPC_PARAMS', `expected 1 to ${RATE.burst} surrogate keys`);
+    this.#charge(sender, wishes.length);
+    const read = await Promise.allSettled(wishes.map((wish) => this.#deps.orderOf(wish)));
+    const orders = read.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
+    const options = { by: sender.name, wait: true, waitsForBudget: false, timeoutMs: WAIT_MS };
+    // One malformed key must not keep the others from being purged.
+    const outcome = orders.length > 0 ? await this.#deps.purge(orders, options) : undefined;
+    const refused = read.find((one) => one.status === 'rejected');
+    if (refused || !outcome) throw refused?.reason;
+    return { ...outcome, orders };
   }
 
   async #query({ method, target }: RemoteRequest, sender: Required<Sender>): Promise<object> {
@@ -267,12 +265,12 @@ const requestOf = (message: HttpRequest, port?: number): RemoteRequest => ({
   port,
 });
 
-function replyTo({ headers }: RemoteRequest, results: readonly Result<'purge'>[], isBulk = false): Reply {
-  const missing = [...new Set(results.flatMap((result) => result.missing.map(({ name }) => name)))];
-  const ids = Object.fromEntries(results.map(({ target, seq }) => [target, String(seq)]));
+function replyTo({ headers }: RemoteRequest, { orders, seqs, ...outcome }: Purged, isBulk = false): Reply {
+  const missing = outcome.missing.map(({ name }) => name);
+  const ids = Object.fromEntries(orders.map(({ target }, at) => [target, String(seqs[at])]));
   return {
     // Fastly's plugins take any other status than 200 for a failure.
     status: missing.length === 0 || headers.has('fastly-key') ? 200 : 202,
-    body: isBulk ? ids : { status: 'ok', id: String(results.at(-1)?.seq), purged: Object.keys(ids), missing },
+    body: isBulk ? ids : { status: 'ok', id: String(seqs.at(-1)), purged: Object.keys(ids), missing },
   };
 }

@@ -25,6 +25,7 @@ export const PARTS = {
   notices: 2,
   purgeLog: 1,
   purgeBatches: 1,
+  waitingPurges: 1,
   meta: 1,
   history: 2,
   learned: 2,

@@ -89,7 +89,7 @@ export class Front implements LeaseIssuer {
   }
 
   /** Forwards active purges to the front. It cannot match a hashed prefix, so a prefix purges its whole site there. */
-  purged(purges: readonly IssuedPurge[]): void {
+  purged(purges: readonly Pick<IssuedPurge, 'body'>[]): void {
     this.leases.purgeDownstream(
       purges.map(({ body: { target } }) => (target.kind === 'prefix' ? target.site : target.scope)),
     );

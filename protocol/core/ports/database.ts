@@ -7,6 +7,7 @@ export const TABLES = {
   purgeLog: 4,
   meta: 5,
   purgeBatches: 8,
+  waitingPurges: 60,
   history: 10,
   learned: 11,
   pops: 12,
@@ -41,6 +42,7 @@ export type TableName = keyof typeof TABLES;
 /** Tables that can still be written while `Database.isOnReserve`. Votes are missing, because they would use it up. */
 export const VITAL_TABLES: readonly TableName[] = [
   'notices',
+  'waitingPurges',
   'meta',
   'pops',
   'operatorDocuments',

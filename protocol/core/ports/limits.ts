@@ -198,7 +198,12 @@ export const LIMITS = {
   'purge.budget': limit(
     'count',
     '50,000',
-    'Purges of one PoP in a burst, and then 200 per second; fewer for [repetitions](../guides/purging.md#purge-budget). Further ones fail with `PURGE_LIMITED`.',
+    'Purges of one PoP in a burst, and then 200 per second; fewer for [repetitions](../guides/purging.md#purge-budget). Further ones wait.',
+  ),
+  'purge.waiting': limit(
+    'count',
+    '65,536',
+    'Purges that wait for that budget. A further one is widened to its whole site.',
   ),
   'purge.memory': limit(
     'count',

@@ -41,18 +41,23 @@ export class PurgeBudget {
 
   /** Counts a purge. Throws `PURGE_LIMITED`, and counts nothing, if it exceeds the budget. */
   spend(target: PurgeTarget, now: number): void {
+    if (this.take(target, now)) return;
+    this.exceededAt = now;
+    throw new PresageError('PURGE_LIMITED');
+  }
+
+  /** Counts a purge if the budget has room for it and for `spare` more. Returns whether it did. */
+  take(target: PurgeTarget, now: number, spare = 0): boolean {
     const { kind, scope } = target;
     const last = this.#recent.get(scope);
     const bucket = kind === 'prefix' && (last?.bucket ?? this.#bucket(PURGE_RATES.samePrefix, now));
     const buckets = bucket ? [this.#all, bucket] : [this.#all];
     if (isSiteWide(target) || (last && now - last.at < REPEAT_MS))
       buckets.push(kind === 'prefix' ? this.#repeatedPrefixes : this.#repeatedTags);
-    if (buckets.some((one) => one.available(now) < 1)) {
-      this.exceededAt = now;
-      throw new PresageError('PURGE_LIMITED');
-    }
+    if (buckets.some((one) => one.available(now) < 1 + spare)) return false;
     for (const one of buckets) one.take(now);
     if (kind !== 'url') this.#recent.set(scope, { at: now, ...(bucket && { bucket }) });
+    return true;
   }
 
   /** Number of purges that count against the burst. */

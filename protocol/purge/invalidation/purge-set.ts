@@ -122,6 +122,10 @@ export class PurgeSet implements NoticeKind<Purge> {
   readonly #lastSeqs = new Map<PopId, number>();
   /** Issuers without a certificate share the budget `undefined`, because anyone can create them. */
   readonly #budgets = new Map<PopId | undefined, PurgeBudget>();
+  /** Purges of this PoP that `reserve` has counted already. */
+  readonly #reserved = new WeakSet<Purge>();
+  /** Purges of this PoP that are in effect here, but have no number yet, by scope. No fence covers them. */
+  readonly #unnumbered = new Map<string, { readonly purge: Purge; readonly ordinal: number }>();
   /** The purges from batches, oldest first. */
   #generations: PurgeGeneration[] = [];
   #forgotten: Progress = new Map();
@@ -272,8 +276,29 @@ export class PurgeSet implements NoticeKind<Purge> {
     const count = this.#issuers.get(issuer)?.entries.size ?? 0;
     if (count >= MAX_PURGES_ACCEPTED)
       throw new PresageError('MAILBOX_FULL', `${issuer} keeps too many purges`);
-    const create = () => new PurgeBudget(issuer === this.#options.self ? 1 : PEER_BURST_FACTOR, now);
-    getOrCreate(this.#budgets, isCertified ? issuer : undefined, create).spend(purge.body.target, now);
+    if (!this.#reserved.delete(purge.body))
+      this.#budgetOf(isCertified ? issuer : undefined, now).spend(purge.body.target, now);
+  }
+
+  #budgetOf(issuer: PopId | undefined, now: number): PurgeBudget {
+    const factor = issuer === this.#options.self ? 1 : PEER_BURST_FACTOR;
+    return getOrCreate(this.#budgets, issuer, () => new PurgeBudget(factor, now));
+  }
+
+  /** Takes the budget for a purge that this PoP is about to issue. See `PurgeBudget.take`. */
+  reserve(purge: Purge, now: number, spare = 0): boolean {
+    const isTaken = this.#budgetOf(this.#options.self, now).take(purge.target, now, spare);
+    if (isTaken) this.#reserved.add(purge);
+    return isTaken;
+  }
+
+  /** Puts a purge into effect on this PoP, until a notice with this very object as its body is applied. */
+  applyUnnumbered(purge: Purge): void {
+    const { target } = purge;
+    const ordinal = ++this.#ordinal;
+    this.#index(target, ordinal, this.#unnumbered.has(target.scope) ? 0 : 1);
+    this.#unnumbered.set(target.scope, { purge, ordinal });
+    this.onApply(target);
   }
 
   /** Returns the highest use of an issuer's budget. */
@@ -303,6 +328,10 @@ export class PurgeSet implements NoticeKind<Purge> {
 
   apply(purge: PurgeNotice): readonly PurgeNotice[] | undefined {
     const { target } = purge.body;
+    if (this.#unnumbered.get(target.scope)?.purge === purge.body) {
+      this.#unnumbered.delete(target.scope);
+      this.#unindex(target);
+    }
     const known = this.#issuers.get(purge.issuer);
     const issuer = known ?? { entries: new Set(), soft: 0, siteWide: new Map() };
     const sameScope = this.#scopes.get(target.scope)?.get(purge.issuer);
@@ -515,6 +544,13 @@ export class PurgeSet implements NoticeKind<Purge> {
       if (!soft) return 'gone';
       if (!handle.slice) validity = 'stale';
     }
+    if (this.#unnumbered.size > 0)
+      for (const scope of this.#scopesOf(handle, since)) {
+        const found = this.#unnumbered.get(scope);
+        if (!found || found.ordinal <= since) continue;
+        if (!found.purge.soft) return 'gone';
+        if (!handle.slice) validity = 'stale';
+      }
     return !handle.slice && this.writes.isBelowWritten(handle.key, since) ? 'stale' : validity;
   }
 

@@ -25,13 +25,13 @@ it('keeps purges and late acknowledgments across a restart, for seven days', asy
     }) as const;
   const receipts = new Receipts();
   const before = await open(receipts);
-  await before.add(purge('expired', 8), [1]);
-  await before.add(purge('reconciled', 6), [2]);
+  await before.add([{ ...purge('expired', 8), seqs: [1] }]);
+  await before.add([{ ...purge('reconciled', 6), seqs: [2] }]);
   receipts.reconciled.set(PEER, 2);
   await before.save();
 
   const after = await open(new Receipts());
-  await after.add(purge('new', 0), [3]);
+  await after.add([{ ...purge('new', 0), seqs: [3] }]);
   expect(await after.list({ limit: 10, site: null, before: null })).toMatchObject([
     { target: 'new', receipts: [{ acknowledged: false }] },
     { target: 'reconciled', receipts: [{ acknowledged: true, afterMs: null }] },

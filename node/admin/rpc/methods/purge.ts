@@ -1,9 +1,7 @@
 import * as v from 'valibot';
-import type { PurgeLog } from '../../../../actors/storage/purge-log.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { Key16, SiteId } from '../../../../protocol/core/ids.ts';
 import type { Replica } from '../../../../protocol/core/replica.ts';
-import type { Purge } from '../../../../protocol/purge/invalidation/purge.ts';
 import { fetcherTag, type PurgeScope } from '../../../../protocol/purge/invalidation/scopes.ts';
 import { canonicalPrefix } from '../../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../../protocol/sites/keying.ts';
@@ -11,11 +9,12 @@ import type { ClusterDocuments } from '../../../cluster/documents.ts';
 import { surrogateKeysIn } from '../../../http/semantics/surrogate-keys.ts';
 import { printable } from '../../../platform/terminal.ts';
 import type { Store } from '../../../storage/storage.ts';
-import { deliver, delivery, deliveryTable, exitCode, WAITING_OPTIONS, waiting } from '../results/delivery.ts';
+import { delivery, deliveryTable, exitCode, WAITING_OPTIONS, waiting } from '../results/delivery.ts';
 import { type FetchedByNeeds, popsCalled } from '../results/fetched-by.ts';
 import { boolean, choice, count, text } from '../results/fields.ts';
-import { awaitFronts, type FrontDeliveryNeeds, fronts, frontTable } from '../results/front-delivery.ts';
+import { fronts, frontTable } from '../results/front-delivery.ts';
 import { type Naming, namedResource, siteOf, siteOfHost, splitUrl } from '../results/names.ts';
+import { type PurgeOrder, type PurgeOrderNeeds, purgeTogether } from '../results/purge-orders.ts';
 import { method } from './method.ts';
 
 const target = {
@@ -28,8 +27,7 @@ const target = {
 };
 const targetObject = v.object(target);
 
-export interface PurgeNeeds extends Naming, FrontDeliveryNeeds, FetchedByNeeds {
-  readonly purgeLog: PurgeLog;
+export interface PurgeNeeds extends Naming, PurgeOrderNeeds, FetchedByNeeds {
   readonly operator: Pick<ClusterDocuments, 'charters'>;
   readonly store: Pick<Store, 'replicas' | 'purges'>;
 }
@@ -63,7 +61,7 @@ export const purge = method({
   ),
   result: v.object({
     issuer: text('Peer id of this PoP'),
-    seq: count('Number of the purge'),
+    seq: count('Number of the purge; 0 while it waits for the purge budget'),
     target: text('Canonical key, surrogate key or prefix that was purged'),
     soft: boolean('Whether content became stale instead of being deleted'),
     kind: choice(['url', 'tag', 'prefix', 'site'], 'Kind of the target'),
@@ -91,23 +89,12 @@ export const purge = method({
 
   async run(params, daemon: PurgeNeeds, { caller = 'operator' }) {
     const { identity, store } = daemon;
-    const { soft } = params;
-    const { sites, scopes, name, key16 } =
-      params.site === undefined
-        ? await scopeOf(params, daemon)
-        : await scopeIn(siteOf(daemon, params.site), params, daemon);
-    if (sites.length === 0) throw new PresageError('RPC_PARAMS', 'the charter has no sites');
+    const { key16, ...order } = await purgeOrderOf(params, daemon);
+    const { soft, kind, target: name } = order;
     const met = key16 === undefined ? [] : [...(await store.replicas.load(key16))];
-    const requests = requestsFor(store.purges, { sites, scopes }, soft);
-    const at = Math.floor(daemon.clock.now());
-    const { seqs, delivery: applied } = await deliver(daemon, requests, params);
+    const options = { ...params, by: caller, waitsForBudget: params.wait };
+    const { seqs, ...delivered } = await purgeTogether(daemon, [order], options);
     const removed = soft ? 0 : countRemoved(met);
-    const kind = params.all ? ('site' as const) : (scopes[0]?.kind ?? 'tag');
-    const site = sites.length === 1 ? (sites[0] ?? null) : null;
-    await daemon.purgeLog.add({ at, kind, target: name, site, soft, by: caller }, seqs);
-    const delivered = params.wait
-      ? await awaitFronts(daemon, applied, params.timeoutMs)
-      : { ...applied, fronts: [] };
     // A PoP that is unreachable from here may still serve the old content to its clients.
     const complete = params.wait && delivered.missing.length === 0;
     return {
@@ -130,7 +117,7 @@ export const purge = method({
       : `deleted on this PoP: ${result.removed}`;
     const met = result.kind !== 'url' ? '' : `; responses ${effect}`;
     const cleared = result.fronts.length > 0 ? `${frontTable(result.fronts)}\n\n` : '';
-    return `purge ${result.seq} of ${printable(result.target)}${kind}${met}\n${patternWarning(result)}${cleared}${deliveryTable(result)}`;
+    return `${result.seq > 0 ? `purge ${result.seq}` : 'queued purge'} of ${printable(result.target)}${kind}${met}\n${patternWarning(result)}${cleared}${deliveryTable(result)}`;
   },
 });
 
@@ -142,25 +129,29 @@ function patternWarning({ kind, target }: { readonly kind: string; readonly targ
   return `warning: a purge has no patterns, so it matches only this very text. ${meant}\n`;
 }
 
-/** Number of purges that are signed, written and sent together. Other work runs between two such batches. */
-const BATCH = 16;
+/** What a caller wants to purge. */
+export type PurgeWish = v.InferOutput<typeof targetObject> & {
+  readonly soft: boolean;
+  readonly site?: string | undefined;
+  readonly all?: boolean | undefined;
+};
 
-/** Yields a purge for each site and scope, in batches. Only PoPs with a site's secret can match its purges. */
-function* requestsFor(
-  purges: Store['purges'],
-  { sites, scopes }: Pick<Scope, 'sites' | 'scopes'>,
-  soft: boolean,
-) {
-  let bodies: Purge[] = [];
-  for (const site of sites)
-    for (const scope of scopes) {
-      if (bodies.length >= BATCH) {
-        yield { kind: purges.name, bodies };
-        bodies = [];
-      }
-      bodies.push(...purges.purgesFor(site, scope, soft));
-    }
-  yield { kind: purges.name, bodies };
+/** Finds the sites and scopes of a wish. Throws `RPC_PARAMS`, `PURGE_SCOPE` or the error of an unknown URL. */
+export async function purgeOrderOf(
+  wish: PurgeWish,
+  daemon: PurgeNeeds,
+): Promise<PurgeOrder & Pick<Scope, 'key16'>> {
+  const { name, ...found } =
+    wish.site === undefined
+      ? await scopeOf(wish, daemon)
+      : await scopeIn(siteOf(daemon, wish.site), wish, daemon);
+  if (found.sites.length === 0) throw new PresageError('RPC_PARAMS', 'the charter has no sites');
+  return {
+    ...found,
+    target: name,
+    soft: wish.soft,
+    kind: wish.all ? 'site' : (found.scopes[0]?.kind ?? 'tag'),
+  };
 }
 
 /** Replicas that a purge has reported as removed, so that concurrent purges do not count them again. */
@@ -196,11 +187,7 @@ interface Scope {
 }
 
 /** Limits a purge to one site. Throws `PURGE_SCOPE` if its URL belongs to another one. */
-async function scopeIn(
-  site: SiteId,
-  params: v.InferOutput<typeof targetObject> & { readonly all?: boolean | undefined },
-  daemon: PurgeNeeds,
-): Promise<Scope> {
+async function scopeIn(site: SiteId, params: PurgeWish, daemon: PurgeNeeds): Promise<Scope> {
   if (params.all) return { sites: [site], scopes: [{ kind: 'prefix', prefix: '' }], name: site };
   const found = await scopeOf(params, daemon);
   if (!found.sites.includes(site))

@@ -26,6 +26,7 @@ const REMEDIES: Readonly<Record<string, (name: string) => string>> = {
     `${name} runs a release that cannot receive this: upgrade or stop the older PoP`,
   ADMIT_EXPIRED: (name) =>
     `${name} may still serve clients, but its certificate or that of this PoP has expired: run \`presage keys renew --all\``,
+  PURGE_LIMITED: (name) => `${name} gets the purge as soon as the purge budget allows`,
   POP_CLONED: (name) => `several machines run with the key of ${name}: stop all but one`,
 };
 
@@ -69,11 +70,15 @@ export interface DeliveryNeeds extends DrainNeeds {
 
 type Request = Pick<NoticeRequest, 'kind' | 'bodies'>;
 
-/** Sends notices to all PoPs. Returns the numbers of the notices. There must be at least one request. */
+/**
+ * Sends notices to all PoPs. Returns the number of the last notice of each request. `further` then returns the results of
+ * notices that are issued elsewhere. There must be at least one of either.
+ */
 export async function deliver(
   daemon: DeliveryNeeds,
   requests: Iterable<Request>,
   { wait, timeoutMs }: { readonly wait: boolean; readonly timeoutMs: number },
+  further?: () => Promise<Acknowledged[]>,
 ): Promise<{ seqs: number[]; delivery: PurgeDelivery }> {
   const { actors, clock, peers } = daemon;
   const startedAt = clock.monotonic();
@@ -88,7 +93,7 @@ export async function deliver(
   const roundTrips = peers.connected().map((pop) => peers.roundTripMs(pop, 'without-stalls') ?? 0);
   const issued = inTurns(requests, issue, Math.max(0, ...roundTrips), clock);
   const asked = wait ? daemon.census.ask() : undefined;
-  const results = await issued;
+  const results = [...(await issued), ...(further ? await further() : [])];
   const everywhere = [...(results[0]?.acknowledged.keys() ?? [])].filter((id) =>
     results.every((one) => one.acknowledged.has(id)),
   );
