@@ -14,6 +14,7 @@ import type { World } from '../../protocol/core/ports/world.ts';
 import type { Problem } from '../../protocol/core/problems.ts';
 import { lacksOf } from '../../protocol/core/problems.ts';
 import { Clocks } from '../admin/monitor/clocks.ts';
+import { Incidents } from '../admin/monitor/incidents.ts';
 import { Measurements } from '../admin/monitor/measurements.ts';
 import { Monitor } from '../admin/monitor/monitor.ts';
 import type { MonitorParts } from '../admin/monitor/parts.ts';
@@ -224,6 +225,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     memory: platform.memory,
     tokens: new PurgeTokens(config.dataDir),
     logDemand: new LogDemand(pop),
+    incidents: new Incidents({ ...pop, clock, metrics }),
     measurements: new Measurements(metrics),
     clocks: new Clocks(clock, pop.edge.witness.originClock),
     failures: new SiteFailures({ ...pop, clock }),

@@ -9,6 +9,7 @@ import { PROBLEM_CODES, type Problem, problem } from '../../protocol/core/proble
 import { charterProblems } from '../admin/monitor/charter-problems.ts';
 import { checkProblems } from '../admin/monitor/checks.ts';
 import type { Clocks } from '../admin/monitor/clocks.ts';
+import { type Incidents, misbehavior } from '../admin/monitor/incidents.ts';
 import { type Measurements, measuredProblems } from '../admin/monitor/measurements.ts';
 import type { SiteFailures } from '../admin/monitor/site-failures.ts';
 import { auditProblems, auditsOf } from '../admin/rpc/results/audits.ts';
@@ -54,6 +55,7 @@ export interface Examined
   readonly config: Config;
   readonly failures: Pick<SiteFailures, 'changes' | 'problems'>;
   readonly identity: Identity;
+  readonly incidents: Pick<Incidents, 'problems'>;
   readonly measurements: Pick<Measurements, 'latest'>;
   readonly memory: Memory;
   readonly origins: Pick<Origins, 'problems'>;
@@ -74,6 +76,7 @@ export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Prob
     ...blockingProblems(pop),
     ...measuredProblems(pop.measurements.latest, pop.clock.now()),
     ...hiddenOutages(pop.outages.list(), pop.measurements.latest.downSites, pop.clock.now()),
+    ...pop.incidents.problems(),
     ...resourceProblems(pop),
     ...archiveProblems(pop),
     ...documentProblems(pop),
@@ -354,6 +357,8 @@ function* consensusProblems(
       `the cluster has decided nothing for three epochs${whyNoQuorum(pop, state)}`,
       'charters and purges still work; start the missing PoPs, or go on without them with `presage keys members`, or with `presage keys retire NAME` if they are gone for good',
     );
+  for (const { name, isPenalized } of state.members)
+    if (isPenalized) yield misbehavior(name, 'has signed two different proposals');
   const isAhead = pop.operator.charters.terms().version > (state.decision?.charter.version ?? 0);
   if (planned.charterDiffers && !isAhead)
     yield problem(

@@ -201,8 +201,40 @@ const KINDS = {
     meaning: 'PoPs of one region are far apart.',
     effect: 'Clients may get the farther one.',
   },
+  DATA_DAMAGED: {
+    meaning: 'Damaged data was found on a disk in the last two minutes.',
+    effect: 'Damaged responses are fetched again.',
+    isUnlisted: true,
+  },
+  DISK_ERRORS: { meaning: 'A read or write has failed in the last two minutes.', isUnlisted: true },
+  DISK_SLOW: {
+    meaning: 'Two test writes in a row have taken over 500 ms, or one hangs.',
+    effect: 'Purges and responses from the disk are slow.',
+    isUnlisted: true,
+  },
+  WORK_DROPPED: { meaning: 'An internal queue has overflowed in the last two minutes.', isUnlisted: true },
+  PART_RESTARTED: { meaning: 'An actor has failed in the last two minutes.', isUnlisted: true },
+  PEER_MISBEHAVES: {
+    meaning:
+      'A peer has sent invalid messages in the last two minutes, or is penalized for signing two proposals.',
+    subject: 'PoP',
+    isUnlisted: true,
+  },
+  PEER_UNSTABLE: {
+    meaning:
+      'A peer was lost, has restarted or has missed a report, three times at intervals of under two minutes.',
+    subject: 'PoP',
+    effect: 'Purges may reach it late, and DNS may move its clients back and forth.',
+    isUnlisted: true,
+  },
+  PEER_UNREACHABLE: {
+    meaning: 'This PoP has no connection to a peer.',
+    subject: 'PoP',
+    effect: 'These two exchange no replicas.',
+    isUnlisted: true,
+  },
   ZONE_FILE: { meaning: 'A zone file is refused, or has a warning.', subject: 'file' },
-  OTHER: { meaning: 'A problem that another version reports.' },
+  OTHER: { meaning: 'A problem that another version reports, or those that do not fit into a report.' },
 } satisfies Record<string, ProblemKind>;
 
 export type ProblemCode = keyof typeof KINDS;

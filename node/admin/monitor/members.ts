@@ -6,6 +6,7 @@ import {
   popReport1,
 } from '../../../protocol/admin/monitoring/messages.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
+import { INCIDENT_MS } from './incidents.ts';
 
 /** The state of a PoP that survives a restart of this one. Times are Unix ms. */
 export const savedMember = v.object({
@@ -19,12 +20,31 @@ export type SavedMember = v.InferOutput<typeof savedMember>;
 
 /** Maximum number of reports of one PoP that wait for the history. */
 const UNTAKEN_MAX = 8;
+/** Number of intervals for which a report is current, and after which the next one counts as missed. */
+export const CURRENT_INTERVALS = 3;
+const MISSED_INTERVALS = 1.9;
+/** Number of disturbances in a row from which a PoP is unstable. Fewer may be the work of its operator. */
+const UNSTABLE_FROM = 3;
 
 export interface MonitoredPop extends SavedMember {
   /** Until this time, the PoP counts as up even without a connection. */
   upUntil: number;
   /** Until this time, its report is current. */
   currentUntil: number;
+  /** When its next report is overdue, if it stays connected. */
+  overdueAt?: number | undefined;
+  /** Its latest run of outages, restarts and missed reports. */
+  disturbed?: { readonly times: number; readonly at: number };
+}
+
+const disturbancesOf = ({ disturbed }: MonitoredPop, now: number): number =>
+  disturbed && Math.abs(now - disturbed.at) < INCIDENT_MS ? disturbed.times : 0;
+
+export const isUnstable = (member: MonitoredPop, now: number): boolean =>
+  disturbancesOf(member, now) >= UNSTABLE_FROM;
+
+function disturb(member: MonitoredPop, now: number): void {
+  member.disturbed = { times: disturbancesOf(member, now) + 1, at: now };
 }
 
 /** Tracks which PoPs are up. In large clusters, most PoPs have no direct connection, so recent reports count too. */
@@ -48,10 +68,19 @@ export class MonitoredPops {
     this.#members.set(pop, { ...saved, upUntil: saved.isUp ? upUntil : 0, currentUntil: 0 });
   }
 
-  reported(pop: PopId, report: PopReport, until: number): void {
+  reported(pop: PopId, report: PopReport, now: number, intervalMs: number): void {
     const member = this.#members.get(pop);
     if (!member) return;
-    Object.assign(member, { report, upUntil: until, currentUntil: until });
+    const { report: last, currentUntil } = member;
+    // After an outage, which has counted already, no earlier report is current.
+    if (last && currentUntil > 0) {
+      const hasRestarted = report.startedAt > last.startedAt;
+      if (hasRestarted) member.lastOutage = { from: Math.min(now, last.at ?? now), to: now };
+      if (hasRestarted || (report.at ?? 0) - (last.at ?? 0) > MISSED_INTERVALS * intervalMs)
+        disturb(member, now);
+    }
+    const until = now + CURRENT_INTERVALS * intervalMs;
+    Object.assign(member, { report, upUntil: until, currentUntil: until, overdueAt: until + intervalMs });
     this.#untaken.set(pop, [...(this.#untaken.get(pop) ?? []), report.rates].slice(-UNTAKEN_MAX));
   }
 
@@ -84,11 +113,13 @@ export class MonitoredPops {
       if (!this.#members.has(pop)) this.add(pop, { isUp: true, since: now }, now + maxWaitMs);
     for (const [pop, member] of this.#members) {
       const isUp = connected.has(pop) || now < member.upUntil;
+      member.overdueAt = connected.has(pop) ? (member.overdueAt ?? now + 2 * maxWaitMs) : undefined;
       if (!known.has(pop)) {
         this.#members.delete(pop);
         this.#changed(pop, undefined);
       } else if (isUp !== member.isUp) {
         if (isUp) member.lastOutage = { from: member.since, to: now };
+        else disturb(member, now);
         this.#changed(pop, Object.assign(member, { isUp, since: now }));
       }
     }

@@ -14,9 +14,16 @@ import type { TailQuery, TailResult } from '../rpc/methods/tail.ts';
 import type { TopQuery, TopResult } from '../rpc/methods/top.ts';
 import type { CheckResults } from '../rpc/results/checks.ts';
 import type { Reported } from '../rpc/results/clients.ts';
+import type { ClusterHealth } from '../rpc/results/cluster-health.ts';
 import { clusterChecks, ownChecks } from './checks.ts';
 import type { MonitorParts } from './parts.ts';
-import { type MonitorSurvey, Recorder, type RecorderInput, type RecorderMessage } from './recorder.ts';
+import {
+  type MonitorSurvey,
+  type OwnHealth,
+  Recorder,
+  type RecorderInput,
+  type RecorderMessage,
+} from './recorder.ts';
 import { ReplicationLog } from './replication-log.ts';
 import { RequestViews } from './requests.ts';
 import { SiteReporter } from './site-reporter.ts';
@@ -47,7 +54,7 @@ export class Monitor {
   readonly #started: Promise<void>;
   readonly #unsubscribe: () => void;
   /** The running behavior, only to be read. */
-  #recorder: Pick<Recorder, 'since' | 'peerProblems'> | undefined;
+  #recorder: Pick<Recorder, 'health' | 'since' | 'peerProblems'> | undefined;
 
   constructor(parts: MonitorParts) {
     const { actors, events, streams, log } = parts;
@@ -80,6 +87,11 @@ export class Monitor {
   /** Returns the problems in the current reports of the other PoPs. Waits for nothing. */
   peerProblems(): Reported[] {
     return this.#recorder?.peerProblems() ?? [];
+  }
+
+  /** See `Recorder.health`. Waits for nothing. */
+  health(own: OwnHealth): ClusterHealth | undefined {
+    return this.#recorder?.health(own);
   }
 
   async sites(query: SitesQuery): Promise<SitesResult> {

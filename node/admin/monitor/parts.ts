@@ -16,6 +16,7 @@ import type { EventHub } from '../rpc/events.ts';
 import type { MethodNeeds, Result } from '../rpc/methods/methods.ts';
 import type { Naming } from '../rpc/results/names.ts';
 import type { Clocks } from './clocks.ts';
+import type { Incidents } from './incidents.ts';
 import type { Measurements } from './measurements.ts';
 import type { SiteFailures } from './site-failures.ts';
 
@@ -31,6 +32,7 @@ export interface MonitorParts extends World, Naming, Pick<MethodNeeds, 'census' 
   readonly failures: SiteFailures;
   readonly gossip: Gossip;
   readonly identity: Identity;
+  readonly incidents: Pick<Incidents, 'sample'>;
   readonly measurements: Pick<Measurements, 'take'>;
   readonly metrics: MetricsRegistry;
   readonly network: Network | undefined;

@@ -1,11 +1,12 @@
 import { distanceMs } from '../../../protocol/cluster/charter/charter.ts';
 import { FULL_MESH } from '../../../protocol/cluster/membership/topology.ts';
 import type { PopId, RegionId } from '../../../protocol/core/ids.ts';
+import { type Problem, problem } from '../../../protocol/core/problems.ts';
 import type { Drain } from '../../../protocol/routing/drains.ts';
 import { incompatibilityOf } from '../../p2p/network/incompatibility.ts';
 import type { PopRow } from '../rpc/methods/overview.ts';
 import { byName, popName } from '../rpc/results/names.ts';
-import type { MonitoredPop, SavedMember } from './members.ts';
+import { isUnstable, type MonitoredPop, type SavedMember } from './members.ts';
 import type { MonitorParts } from './parts.ts';
 
 /** A PoP as this one sees it now. `report` is current, unless the PoP is lost. */
@@ -16,6 +17,8 @@ export interface MonitoredPopState
   readonly drain: Pick<Drain, 'reason' | 'until'> | undefined;
   /** Whether its reports arrive through other PoPs, although it should be connected to this one. */
   readonly isIndirect: boolean;
+  /** Whether it is connected, but its reports have stopped. */
+  readonly isSilent?: boolean;
   /** Why its release cannot follow the cluster. */
   readonly incompatibility?: string | undefined;
 }
@@ -31,7 +34,7 @@ export function popStates(parts: Needs, members: ReadonlyMap<PopId, MonitoredPop
   const connected = new Set([peers.self, ...peers.connected()]);
   const isServing = (id: PopId) => members.get(id)?.isUp === true && !drains.of(id);
   const pops = [...members].map(
-    ([id, { isUp, since, report, lastOutage, currentUntil }]): MonitoredPopState => {
+    ([id, { isUp, since, report, lastOutage, currentUntil, overdueAt }]): MonitoredPopState => {
       const certificate = network?.certificateOf(id) ?? census.certificateOf(id);
       const place = { id, name: popName(parts, id), region: certificate?.region ?? identity.region };
       const drain = drains.of(id)?.body;
@@ -46,6 +49,7 @@ export function popStates(parts: Needs, members: ReadonlyMap<PopId, MonitoredPop
         since: drain?.since ?? since,
         report: isCurrent || state === 'lost' ? report : undefined,
         isIndirect: isCurrent && members.size <= FULL_MESH && !connected.has(id),
+        isSilent: overdueAt !== undefined && clock.now() > overdueAt,
         incompatibility: incompatibilityOf(parts, id),
         certificateExpires: certificate?.expiry ?? null,
         fallback: fallbackOf(parts, place, isServing),
@@ -53,6 +57,21 @@ export function popStates(parts: Needs, members: ReadonlyMap<PopId, MonitoredPop
     },
   );
   return byName(pops);
+}
+
+/** Yields what this PoP sees of its links. A third PoP may reach both ends, and would know nothing of it. */
+export function* linkProblems(parts: Needs, members: ReadonlyMap<PopId, MonitoredPop>): Iterable<Problem> {
+  const { clock, drains, network, peers } = parts;
+  const remedy = 'check both machines, and the firewall and the route between them';
+  for (const [id, member] of members) {
+    if (id === peers.self || drains.of(id)) continue;
+    const name = popName(parts, id);
+    const isExpected = members.size <= FULL_MESH && (!member.isUp || clock.now() < member.currentUntil);
+    if (isExpected && !network?.isLinked(id))
+      yield problem('PEER_UNREACHABLE', `${name} cannot be reached from there`, remedy, name);
+    else if (isUnstable(member, clock.now()))
+      yield problem('PEER_UNSTABLE', `contact with ${name} is lost again and again`, remedy, name);
+  }
 }
 
 /** Returns the next PoP for the clients of a PoP's region, for the first site that has one. */

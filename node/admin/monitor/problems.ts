@@ -4,9 +4,14 @@ import { counted, decimal, span } from '../../platform/terminal.ts';
 import { listed } from '../../platform/wording.ts';
 import type { Overview, OverviewProblem } from '../rpc/methods/overview.ts';
 import { type FailingSite, failingSitesOf, failureLines, NO_SITE_FAILS } from '../rpc/results/clients.ts';
+import type { ClusterHealth } from '../rpc/results/cluster-health.ts';
 import type { MonitoredPopState } from './pops.ts';
 
 const MINUTE_MS = 60_000;
+/** Time in which all PoPs connect to one that has returned, and report that, real ms. */
+const RETURN_MS = 20_000;
+/** Time for which `status` mentions such a return, real ms. */
+const MENTIONED_MS = 10 * MINUTE_MS;
 
 /** Returns one row per cause, the most serious first. `self` is the name of this PoP. */
 export function clusterProblems(
@@ -20,9 +25,12 @@ export function clusterProblems(
     ({ name, report }) => report?.problems.map((one) => ({ ...one, name })) ?? [],
   );
   const incompatible = running.filter(({ incompatibility }) => incompatibility !== undefined);
+  // This PoP knows its own links best. A report may also be older than the return of the PoP that it misses.
+  const isSettled = (name: string) => running.some((pop) => pop.name === name && now - pop.since > RETURN_MS);
   const causes = reported.filter(
-    ({ code, subject }) =>
+    ({ code, subject, name: reporter }) =>
       code !== 'SITE_FAILING' &&
+      !(code === 'PEER_UNREACHABLE' && ([reporter, subject].includes(self) || !isSettled(subject))) &&
       !(PROBLEMS[code].followsLoss && lost.length > 0) &&
       !(code === 'PEER_LEFT_BEHIND' && incompatible.some(({ name }) => name === subject)),
   );
@@ -43,6 +51,7 @@ export function clusterProblems(
       const names = group.map(({ name }) => name);
       return { severity: 'warning', pops: names, what: `${listed(names)}: ${what}`, since, effect, remedy };
     }),
+    ...running.filter((pop) => pop.isSilent && !incompatible.includes(pop)).map(silence),
     ...pops.filter(({ isIndirect }) => isIndirect).map((pop) => brokenLink(pop, self)),
     ...pops.filter(({ state }) => state === 'drained').map((pop) => maintenance(pop, now)),
   ];
@@ -108,6 +117,15 @@ const leftBehind = ({ name, since, incompatibility }: MonitoredPopState): Overvi
   remedy: 'Upgrade the older PoP, or stop it.',
 });
 
+const silence = ({ name, since }: MonitoredPopState): OverviewProblem => ({
+  severity: 'warning',
+  pops: [name],
+  what: `${name} is connected, but sends no reports`,
+  since,
+  effect: 'Its state is unknown.',
+  remedy: 'Run `presage status` there, and check its disk and its load.',
+});
+
 const brokenLink = ({ name, since }: MonitoredPopState, self: string): OverviewProblem => ({
   severity: 'warning',
   pops: [name],
@@ -170,6 +188,14 @@ export function headlineOf(
     before,
   };
 }
+
+/** Returns the PoPs that were away a short while ago. */
+export const recentReturns = (pops: readonly MonitoredPopState[], now: number): ClusterHealth['returns'] =>
+  pops.flatMap(({ name, isUp, lastOutage }) =>
+    isUp && lastOutage && Math.abs(now - lastOutage.to) < MENTIONED_MS
+      ? [{ name, at: Math.floor(lastOutage.to) }]
+      : [],
+  );
 
 function lastEvent(pops: readonly MonitoredPopState[], now: number): string {
   const [last] = pops

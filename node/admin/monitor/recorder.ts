@@ -9,23 +9,25 @@ import { codeOf } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import type { HistoryResult } from '../rpc/methods/history.ts';
 import type { Reported } from '../rpc/results/clients.ts';
+import type { ClusterHealth } from '../rpc/results/cluster-health.ts';
 import { popName } from '../rpc/results/names.ts';
 import { Archive } from './archive.ts';
-import { MonitoredPops } from './members.ts';
+import { CURRENT_INTERVALS, MonitoredPops } from './members.ts';
 import type { MonitorParts } from './parts.ts';
-import { type MonitoredPopState, popStates } from './pops.ts';
+import { linkProblems, type MonitoredPopState, popStates } from './pops.ts';
+import { clusterProblems, recentReturns } from './problems.ts';
 import type { ReplicationLog } from './replication-log.ts';
-import { onOwnClock, Reporter } from './reporter.ts';
+import { onOwnClock, Reporter, reportedProblems } from './reporter.ts';
 import type { SiteReporter } from './site-reporter.ts';
 
 /** Interval between two reports, real ms. It grows with the cluster, so that a PoP receives at most 5 per second. */
 const INTERVAL_MS = 5_000;
 const INTERVAL_PER_POP_MS = 200;
 const FIRST_REPORT_MS = 2_000;
-/** Number of intervals for which a report is current. */
-const CURRENT_INTERVALS = 3;
 const RECENT_MS = 15 * 60_000;
 const HOUR_MS = 60 * 60_000;
+
+export type OwnHealth = Parameters<typeof reportedProblems>[0];
 
 export interface MonitorSurvey {
   readonly pops: MonitoredPopState[];
@@ -86,7 +88,7 @@ export class Recorder implements Behavior<RecorderInput> {
     this.#recordedAt = clock.now();
     subscribe(context, gossip, REPORT_TOPIC, (author, report) => {
       if (report.at !== undefined) parts.clocks.reported(author, report.at);
-      this.#members.reported(author, onOwnClock(report, clock.now()), clock.now() + this.#maxWaitMs);
+      this.#members.reported(author, onOwnClock(report, clock.now()), clock.now(), this.#intervalMs);
       return { verdict: 'accept' };
     });
     this.#unwatch = peers.watch((pop, isUp) => context.send({ type: 'peer', pop, isUp }));
@@ -138,6 +140,26 @@ export class Recorder implements Behavior<RecorderInput> {
         ? [{ name: popName(this.#parts, pop), problems: report.problems }]
         : [],
     );
+  }
+
+  /** Returns the state of all PoPs, with `own` in the place of this PoP's last report, which may be seconds old. */
+  health(own: OwnHealth): ClusterHealth {
+    const { identity } = this.#parts;
+    const problems = [...own.problems, ...linkProblems(this.#parts, this.#members.all)];
+    const pops = popStates(this.#parts, this.#members.all).map((pop) =>
+      pop.id === identity.self && pop.report
+        ? {
+            ...pop,
+            report: { ...pop.report, problems: reportedProblems({ ...own, problems }, pop.report.problems) },
+          }
+        : pop,
+    );
+    return {
+      problems: clusterProblems(pops, identity.name, own.now).filter(
+        ({ severity }) => severity !== 'failing',
+      ),
+      returns: recentReturns(pops, own.now),
+    };
   }
 
   get #intervalMs(): number {
@@ -193,8 +215,10 @@ export class Recorder implements Behavior<RecorderInput> {
 
   *#report(): Steps {
     const { clock, gossip, peers } = this.#parts;
-    const report = yield* wait(this.#reporter.next(this.#replications.bursts()));
-    this.#members.reported(peers.self, report, clock.now() + this.#maxWaitMs);
+    const report = yield* wait(
+      this.#reporter.next(this.#replications.bursts(), [...linkProblems(this.#parts, this.#members.all)]),
+    );
+    this.#members.reported(peers.self, report, clock.now(), this.#intervalMs);
     // Peers would penalize this PoP for a report that they reject, so it is validated first.
     yield* wait(gossip.publish(REPORT_TOPIC, v.parse(popReport, report)));
   }

@@ -8,7 +8,7 @@ import {
   SENTENCE_MAX,
   SUBJECT_MAX,
 } from '../../../protocol/admin/monitoring/messages.ts';
-import { PROBLEMS } from '../../../protocol/core/problems.ts';
+import { PROBLEMS, type Problem, problem as problemOf } from '../../../protocol/core/problems.ts';
 import { FORECAST_KINDS } from '../../../protocol/placement/replication-accounts.ts';
 import { asSentence } from '../../platform/wording.ts';
 import type { Result } from '../rpc/methods/methods.ts';
@@ -21,6 +21,7 @@ type Needs = Pick<
   | 'routing'
   | 'clock'
   | 'edge'
+  | 'incidents'
   | 'measurements'
   | 'metrics'
   | 'peers'
@@ -46,14 +47,19 @@ export class Reporter {
     this.#previous = { at: parts.clock.monotonic(), totals: figuresOf(() => 0) };
   }
 
-  async next(bursts: PopReport['bursts']): Promise<PopReport> {
+  /** `ofLinks`: the problems between this PoP and its peers. */
+  async next(bursts: PopReport['bursts'], ofLinks: readonly Problem[]): Promise<PopReport> {
     const { capacity, clock, measurements, peers, puller, store } = this.#parts;
     const measured = await measurements.take();
+    await this.#parts.incidents.sample();
     const status = await this.#parts.status();
     const { freeBytes } = measured;
     const growth =
       freeBytes === null ? 0 : this.#disk.add(clock.monotonic(), freeBytes, status.storage.diskBytes);
-    this.#problems = reportedProblems(status, this.#problems);
+    this.#problems = reportedProblems(
+      { ...status, problems: [...status.problems, ...ofLinks] },
+      this.#problems,
+    );
     const { copies } = store.utility;
     const roundTrips = peers.connected().flatMap((pop) => peers.roundTripMs(pop) ?? []);
     return {
@@ -124,12 +130,29 @@ export function onOwnClock(report: PopReport, now: number): PopReport {
   return { ...report, problems };
 }
 
-/** Returns the first problems of a PoP, as its peers get them. One that was in the `previous` report keeps its start. */
+/** Returns as many problems as a report holds. Kinds take turns, so that a hundred origins do not hide one disk. */
+function fitting(problems: readonly Problem[]): readonly Problem[] {
+  if (problems.length <= ROWS_MAX) return problems;
+  const kept = [...Map.groupBy(problems, ({ code }) => code).values()]
+    // The failing sites are few, and end with a count of their own.
+    .flatMap((ofKind) => ofKind.map((one, turn) => ({ one, turn: one.code === 'SITE_FAILING' ? 0 : turn })))
+    .sort((a, b) => a.turn - b.turn)
+    .slice(0, ROWS_MAX - 1)
+    .map(({ one }) => one);
+  const rest = problemOf(
+    'OTHER',
+    `${problems.length - kept.length} more problems`,
+    'run `presage status --json` there',
+  );
+  return [...problems.filter((one) => kept.includes(one)), rest];
+}
+
+/** Returns the problems of a PoP, as its peers get them. One that was in the `previous` report keeps its start. */
 export function reportedProblems(
   { problems, ready, now }: Pick<Result<'status'>, 'problems' | 'ready' | 'now'>,
   previous: PopReport['problems'],
 ): PopReport['problems'] {
-  return problems.slice(0, ROWS_MAX).map(({ code, what, remedy, ...problem }) => {
+  return fitting(problems).map(({ code, what, remedy, ...problem }) => {
     const subject = problem.subject.slice(0, SUBJECT_MAX);
     const before = previous.find((one) => one.code === code && one.subject === subject);
     return {

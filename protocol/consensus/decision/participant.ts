@@ -60,6 +60,8 @@ export interface DecidedMember {
   readonly weight: number;
   /** Number of consecutive heights without inclusion. */
   readonly missed: number;
+  /** Set while it is penalized for signing two proposals for one height. */
+  readonly isPenalized?: true;
 }
 
 export interface ConsensusStatus {
@@ -182,12 +184,13 @@ export class Participant {
     const { members, rules, vector } = this.#state;
     return {
       decision: this.decision,
-      members: members.map(({ pop, name, region, weight, missed }) => ({
+      members: members.map(({ pop, name, region, weight, missed, penaltyUntil }) => ({
         pop,
         name,
         region,
         weight,
         missed,
+        ...(penaltyUntil > this.#state.height && { isPenalized: true as const }),
       })),
       voting: this.#machine.voting,
       degraded: this.#machine.degraded,

@@ -10,13 +10,15 @@ const OPENINGS: readonly (readonly [ProblemCode, (subject: string) => string])[]
   ['PURGES_UNRECONCILED', () => 'purges are not reconciled'],
   ['PURGES_AWAITED', () => 'purges are not reconciled'],
   ['PEER_LEFT_BEHIND', (pop) => `${pop} cannot follow the cluster`],
+  // Those releases only show this one. A newer PoP also sends `report/1` while it has not met every member.
+  ['PEER_UNREACHABLE', (pop) => `${pop} cannot be reached`],
 ];
 
 /** Returns the code and the subject of a problem that has only its sentence. */
 export function readProblem1(what: string): Pick<Problem, 'code' | 'subject'> {
   const [firstWord = ''] = what.split(' ', 1);
   const [code = 'OTHER'] = OPENINGS.find(([, opening]) => what.startsWith(opening(firstWord))) ?? [];
-  return { code, subject: code === 'PEER_LEFT_BEHIND' ? firstWord : '' };
+  return { code, subject: code.startsWith('PEER_') ? firstWord : '' };
 }
 
 /** Returns a sentence from which `readProblem1` and those releases recognize a problem, however it is worded today. */

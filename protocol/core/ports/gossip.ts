@@ -1,7 +1,10 @@
+import { BoundedMap } from '../bounded-map.ts';
 import { codeOf, type ErrorCode } from '../errors.ts';
 import type { PopId } from '../ids.ts';
 import type { Codec } from '../wire/codec.ts';
 import { broadcastVersions, type Versioned, versionsOf } from './versions.ts';
+
+const AUTHORS_MAX = 1_024;
 
 /** A topic of broadcasts. Declared beside its messages, and nowhere else. */
 export interface GossipTopic<Message = unknown> extends Versioned<GossipTopic<Message>> {
@@ -33,6 +36,8 @@ export type GossipReceiver<Message> = (
  * depend on their arrival.
  */
 export interface Gossip {
+  /** Number of rejected messages by their author. */
+  readonly rejections?: Iterable<readonly [author: PopId, count: number]>;
   publish<Message>(topic: GossipTopic<Message>, message: Message): Promise<void>;
   /**
    * Sets the only receiver of a topic. `author` is the PoP that published the message, not the one that forwarded it. A
@@ -54,23 +59,34 @@ export interface ByteGossip {
 export const typedGossip = (
   network: ByteGossip,
   audience: () => readonly (readonly string[] | undefined)[] = () => [],
-): Gossip => ({
-  async publish(topic, message) {
-    const readers = () => audience().filter((ids) => ids || !topic.isForNeighbors);
-    const versions = topic.older ? broadcastVersions(topic, readers()) : [topic];
-    await Promise.all(versions.map((version) => network.publish(version, version.message.encode(message))));
-  },
-  subscribe<Message>(topic: GossipTopic<Message>, receive: GossipReceiver<Message>) {
-    for (const version of versionsOf(topic)) {
-      network.subscribe(version, (author, bytes) => {
-        let message: Message;
-        try {
-          message = version.message.decode(bytes);
-        } catch (error) {
-          return { verdict: 'reject', code: codeOf(error, 'WIRE_SCHEMA') };
-        }
-        return receive(author, message);
-      });
-    }
-  },
-});
+): Gossip => {
+  const rejections = new BoundedMap<PopId, number>(AUTHORS_MAX);
+  const counted = (author: PopId, result: GossipVerdict): GossipVerdict => {
+    if (result.verdict === 'reject') rejections.set(author, (rejections.get(author) ?? 0) + 1);
+    return result;
+  };
+  return {
+    rejections,
+    async publish(topic, message) {
+      const readers = () => audience().filter((ids) => ids || !topic.isForNeighbors);
+      const versions = topic.older ? broadcastVersions(topic, readers()) : [topic];
+      await Promise.all(versions.map((version) => network.publish(version, version.message.encode(message))));
+    },
+    subscribe<Message>(topic: GossipTopic<Message>, receive: GossipReceiver<Message>) {
+      for (const version of versionsOf(topic)) {
+        network.subscribe(version, (author, bytes) => {
+          let message: Message;
+          try {
+            message = version.message.decode(bytes);
+          } catch (error) {
+            return counted(author, { verdict: 'reject', code: codeOf(error, 'WIRE_SCHEMA') });
+          }
+          const result = receive(author, message);
+          return result instanceof Promise
+            ? result.then((late) => counted(author, late))
+            : counted(author, result);
+        });
+      }
+    },
+  };
+};

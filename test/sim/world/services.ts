@@ -1,5 +1,6 @@
 import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
 import { Clocks } from '../../../node/admin/monitor/clocks.ts';
+import { Incidents } from '../../../node/admin/monitor/incidents.ts';
 import { Measurements } from '../../../node/admin/monitor/measurements.ts';
 import { Monitor } from '../../../node/admin/monitor/monitor.ts';
 import { SiteFailures } from '../../../node/admin/monitor/site-failures.ts';
@@ -26,12 +27,17 @@ export async function openServices(simulated: SimulatedPop, onClose: OnClose) {
   const pop = simulated.running!;
   const config = loadConfig({ env: {}, cwd: '/' });
   const metrics = new MetricsRegistry({ process: false });
+  metrics.gauge('filesystem_avail_bytes', config.storage.budget);
+  const startedAt = Math.floor(world.clock.now());
+  const value = async (name: string, labels = {}) =>
+    simulated.metrics.sum(name, Object.values<string>(labels)[0]);
   const examined = {
     ...pop,
     ...world,
     config,
     identity,
     metrics,
+    incidents: new Incidents({ ...pop, clock: world.clock, metrics: { value } }),
     measurements: new Measurements(metrics),
     clocks: new Clocks(world.clock, pop.edge.witness.originClock),
     failures: new SiteFailures({ ...pop, clock: world.clock }),
@@ -47,7 +53,7 @@ export async function openServices(simulated: SimulatedPop, onClose: OnClose) {
     purgeLog: await openPurgeLog(pop, world, onClose),
     signals: await openSignals(config, pop, world),
     trainer: { status: { state: 'untrained' } as never },
-    health: () => ({ ready: true, startedAt: 0, addresses: { rpc: [] } }),
+    health: () => ({ ready: true, startedAt, addresses: { rpc: [] } }),
     problems: (forecaster: ForecasterStatus) => findProblems(examined, forecaster),
   };
   return { ...parts, monitor: new Monitor({ ...parts, status: async () => status.call({}, parts, CALL) }) };

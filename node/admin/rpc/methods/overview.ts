@@ -1,23 +1,9 @@
 import * as v from 'valibot';
 import { decimal, instant as formatInstant, percent, printable, table } from '../../../platform/terminal.ts';
+import { clusterProblem as problem } from '../results/cluster-health.ts';
 import { boolean, choice, count, instant, list, named, nullable, number, text } from '../results/fields.ts';
 import { byteTotals, savingText } from '../results/savings.ts';
 import { method } from './method.ts';
-
-const severity = choice(
-  ['failing', 'lost', 'warning', 'planned'],
-  'failing: the clients of a site get errors; lost: a PoP does not respond; warning: needs attention; planned: an operator caused it',
-);
-
-const problem = v.object({
-  severity,
-  site: v.optional(text('The site that fails')),
-  pops: list(v.string(), 'Names of the PoPs that have it'),
-  what: text('The problem'),
-  since: instant('When it began'),
-  effect: text('Its effect on clients'),
-  remedy: text('Advice for the operator'),
-});
 
 const transfer = v.object({
   ...named,

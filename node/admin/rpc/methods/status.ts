@@ -6,7 +6,7 @@ import type { NoticesStatus } from '../../../../actors/storage/notices.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import type { NetworkTrainer } from '../../../../forecasting/training/trainer.ts';
 import type { Clock, DemandClock } from '../../../../protocol/core/ports/clock.ts';
-import { lacksOf, type Problem } from '../../../../protocol/core/problems.ts';
+import { lacksOf, PROBLEMS, type Problem } from '../../../../protocol/core/problems.ts';
 import type { ClusterDocuments } from '../../../cluster/documents.ts';
 import type { Identity } from '../../../cluster/identity.ts';
 import type { Config } from '../../../config/config.ts';
@@ -47,7 +47,10 @@ interface Needs extends DrainNeeds, UnsharedNeeds {
   readonly identity: Identity;
   readonly metrics: Pick<MetricsRegistry, 'errors' | 'limits' | 'value'>;
   /** Absent while the monitor itself asks. */
-  readonly monitor?: CheckSource & { peerProblems(): Reported[] };
+  readonly monitor?: CheckSource & {
+    peerProblems(): Reported[];
+    health(own: Pick<Status, 'problems' | 'ready' | 'now'>): Status['clusterHealth'];
+  };
   readonly network: Network | undefined;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
   readonly outages?: { list(): NonNullable<Status['outages']> };
@@ -95,6 +98,11 @@ export const status = method({
       checks: await checksOf(daemon, problems),
       lacks: lacksOf(problems),
       problems,
+      clusterHealth: daemon.monitor?.health({
+        problems: problems.filter(({ code }) => PROBLEMS[code].isUnlisted),
+        ready,
+        now: Math.floor(clock.now()),
+      }),
       startedAt,
       now: Math.floor(clock.now()),
       demandNow: Math.floor(demand.now()),

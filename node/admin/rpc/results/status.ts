@@ -15,6 +15,7 @@ import {
 import { auditRows, audits } from './audits.ts';
 import { checkResults, printChecks } from './checks.ts';
 import { failingSites, failureLines, NO_SITE_FAILS, originLine } from './clients.ts';
+import { clusterHealth, clusterHealthLines } from './cluster-health.ts';
 import { drainLines, drainState } from './drain-state.ts';
 import { boolean, choice, count, instant, list, nullable, number, text } from './fields.ts';
 import { httpThreads, httpThreadsTable } from './http-threads.ts';
@@ -105,7 +106,8 @@ export const statusResult = v.object({
   drain: drainState,
   failingSites,
   lacks: list(v.string(), 'Problems, each with its remedy'),
-  problems: list(problem, 'The same as data, and those that only `overview` prints'),
+  problems: list(problem, 'The same as data, and those that `lacks` omits'),
+  clusterHealth: v.optional(v.pipe(clusterHealth, v.description('What this PoP knows of all PoPs'))),
   checks: v.optional(
     v.pipe(
       checkResults,
@@ -201,6 +203,7 @@ export function printStatus(found: Status, isVerbose = false): string {
   return [
     ...firstLines(found).map(printable),
     ...problems,
+    ...(found.clusterHealth ? clusterHealthLines(found.clusterHealth, found.now) : []).map(printable),
     ...(found.fastPathsOff ?? []).map(({ effect, remedy }) =>
       printable(`fast path off: ${effect}. ${remedy}`),
     ),

@@ -161,7 +161,13 @@ describe('Rewording a problem', () => {
 
     it('still lets the loss of a PoP explain it', () => {
       const explained = PROBLEM_CODES.filter((code) => rowsFor(problem(code, 'x', null))[1]?.length === 1);
-      expect(explained).toEqual(['NO_PEER', 'PURGES_AWAITED', 'PURGES_UNRECONCILED', 'NO_QUORUM']);
+      expect(explained).toEqual([
+        'NO_PEER',
+        'PURGES_AWAITED',
+        'PURGES_UNRECONCILED',
+        'NO_QUORUM',
+        'PEER_UNREACHABLE',
+      ]);
     });
   });
 
@@ -226,9 +232,9 @@ describe('Members', () => {
     const members = new MonitoredPops((_, member) => changes.push(member && [member.isUp, member.since]));
     const update = (now: number, known = [id]) => members.update(new Set(known), new Set(), now, 10);
     update(0);
-    members.reported(id, report(), 18);
+    members.reported(id, report(), 12, 2);
     for (const now of [15, 20, 25]) update(now);
-    members.reported(id, report(), 40);
+    members.reported(id, report(), 34, 2);
     update(30);
     update(35, []);
     expect(changes).toEqual([[false, 20], [true, 30], undefined]);
@@ -239,7 +245,7 @@ describe('Members', () => {
     const members = new MonitoredPops(() => undefined);
     members.update(new Set([id]), new Set(), 0, 10);
     for (const savedHits of [4, 0])
-      members.reported(id, { ...report(), rates: { ...report().rates, savedHits } }, 10);
+      members.reported(id, { ...report(), rates: { ...report().rates, savedHits } }, 4, 2);
     const taken = [1, 2, 10].map((now) => members.takeRates(now).get(id)?.savedHits);
     expect(taken).toEqual([2, 0, undefined]);
   });
@@ -277,4 +283,13 @@ describe('Rising resources', () => {
       { key16: 'h/live/2.ts', siblings: 1 },
     ]);
   });
+});
+
+it('A report has room for each kind of problem, and counts what it leaves out', () => {
+  const origins = Array.from({ length: 100 }, (_, at) => problem('ORIGIN_DOWN', 'origin', null, `s${at}`));
+  const reported = reportedProblems(
+    { problems: [...origins, problem('DISK_SLOW', 'disk', null)], ready: true, now: 0 },
+    [],
+  );
+  expect(reported.slice(-3).map(({ what }) => what)).toEqual(['origin', 'disk', '92 more problems']);
 });
