@@ -8,6 +8,7 @@ import { RETIRED_KEYS } from '../../node/config/retired.ts';
 import { SITES_MAX } from '../../protocol/cluster/charter/features.ts';
 import { CONDITION_ENTRIES_MAX, RULES_LENGTH_MAX, RULES_MAX } from '../../protocol/cluster/charter/rule.ts';
 import { CHARTER_BYTES, HOSTS_MAX, NETWORKS_MAX } from '../../protocol/cluster/charter/size.ts';
+import { FULL_MESH } from '../../protocol/cluster/membership/topology.ts';
 import { ERRORS } from '../../protocol/core/errors.ts';
 import { LIMITS } from '../../protocol/core/ports/limits.ts';
 import { METRICS } from '../../protocol/core/ports/metrics.ts';
@@ -89,6 +90,11 @@ scrape_configs:
     authorization: { credentials_file: /var/lib/presage/rpc.token }
 \`\`\`
 `;
+
+const POPS_LIMITS = `## PoPs
+
+DNS supports ${FULL_MESH} PoPs. In a larger cluster, a PoP is connected to only some of the others, and its name server returns only those.
+\`presage status\` then warns if a site has a zone.`;
 
 const LIMITS_INTRO = `# Limits
 
@@ -248,6 +254,7 @@ function limitsPage(): string {
     table(['limit', 'maximum', 'meaning'], rows),
     '## Sites\n\nA charter or configuration file beyond these limits is refused, and the error names the limit.',
     table(['what', 'maximum'], ofSites),
+    POPS_LIMITS,
   );
 }
 

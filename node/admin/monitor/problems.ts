@@ -26,7 +26,8 @@ export function clusterProblems(
   );
   const incompatible = running.filter(({ incompatibility }) => incompatibility !== undefined);
   // This PoP knows its own links best. A report may also be older than the return of the PoP that it misses.
-  const isSettled = (name: string) => running.some((pop) => pop.name === name && now - pop.since > RETURN_MS);
+  const isSettled = (name: string) =>
+    running.some((pop) => pop.name === name && Math.abs(now - pop.since) > RETURN_MS);
   const causes = reported.filter(
     ({ code, subject, name: reporter }) =>
       code !== 'SITE_FAILING' &&

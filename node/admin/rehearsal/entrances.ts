@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import type { Holdings } from '../../../actors/certificates/holdings.ts';
-import { covers } from '../../../protocol/cluster/charter/acme.ts';
+import { covers, wildcardOf } from '../../../protocol/cluster/charter/acme.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
@@ -8,7 +8,7 @@ import { OwnAudience } from '../../../protocol/sites/audience.ts';
 import type { ZoneList } from '../../dns/zones/list.ts';
 import { zonesOfCharter } from '../../dns/zones/zone.ts';
 import type { Edge } from '../../http/edge.ts';
-import type { KeyPair } from '../../http/tls/certificates.ts';
+import type { EdgeTls, KeyPair } from '../../http/tls/certificates.ts';
 
 export interface EntranceParts {
   /** Name of this PoP. */
@@ -41,6 +41,7 @@ export class Entrances {
   /** For each site, a zone that it has lost and that its clients still miss, with the time, monotonic ms. */
   readonly lostZones = new Map<string, { readonly name: string; readonly at: number }>();
   readonly #parts: EntranceParts;
+  readonly #files = new WeakMap<EdgeTls, ReadonlyMap<string, KeyPair>>();
   readonly #expiries = new WeakMap<KeyPair, number>();
 
   constructor(parts: EntranceParts) {
@@ -92,15 +93,25 @@ export class Entrances {
   certificateOf(site: Site, host: string): 'valid' | 'expired' | 'missing' {
     const { edge, certificates, clock } = this.#parts;
     const { tls } = edge.listeners.plan;
-    const files = tls ? [tls, ...(tls.others ?? [])].filter(({ isAutomatic }) => !isAutomatic) : [];
-    const file =
-      files.find(({ names }) => names?.includes(host)) ?? files.find(({ names = [] }) => covers(names, host));
+    const files = tls && this.#filesOf(tls);
+    const file = files?.get(host) ?? files?.get(wildcardOf(host));
     const isServed = site.certificate && this.allowsSelf(site) && this.holds(site, host);
     const expiry = file
       ? this.#expiryOf(file)
       : isServed && certificates.holdings.of(site.id).current?.notAfter;
     if (!expiry || !this.hasHttps) return 'missing';
     return expiry > clock.now() ? 'valid' : 'expired';
+  }
+
+  /** Returns the certificate files by name. Every report asks for all hosts, so a search would take sites × certificates. */
+  #filesOf(tls: EdgeTls): ReadonlyMap<string, KeyPair> {
+    let byName = this.#files.get(tls);
+    if (!byName) {
+      const files = [tls, ...(tls.others ?? [])].filter(({ isAutomatic }) => !isAutomatic).reverse();
+      byName = new Map(files.flatMap((file) => (file.names ?? []).map((name) => [name, file] as const)));
+      this.#files.set(tls, byName);
+    }
+    return byName;
   }
 
   #expiryOf(pair: KeyPair): number {

@@ -100,11 +100,17 @@ const CASES: Record<
       await cluster.pass(10_000);
       for (const seed of FILES.keys()) victim.disk.damage(seededRandom(seed));
       // Damage shows only when it is read, and these responses are in memory.
-      await cluster.finish(Promise.resolve(victim.running?.store.replicas.scrubber.scrub({ readsBlobs: true })));
+      await cluster.finish(
+        Promise.resolve(victim.running?.store.replicas.scrubber.scrub({ readsBlobs: true })),
+      );
     },
   ],
   skew: [/pop-2: the clock is .* behind/, () => restart(() => Object.assign(victim, { skewMs: -600_000 }))],
   jump: [/pop-2: the clock is .* ahead/, () => Object.assign(victim, { skewMs: 3_600_000 })],
+  'wrong-clock': [
+    /pop-2: the clock is .* behind/,
+    () => Object.assign(victim, { skewMs: -400 * 86_400_000 }),
+  ],
   origin: [
     /affects .*pop-2/,
     async () => {
