@@ -3,8 +3,8 @@ import { ServedCluster } from '../sim/services/world.ts';
 import { openServices } from '../sim/world/services.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 
-const SETTLE_MS = 90_000;
-const MEASURED_MS = 120_000;
+const SETTLE_MS = 35_000;
+const MEASURED_MS = 60_000;
 const MONTH_MS = 30 * 86_400_000;
 
 /** Counts the messages that one of many idle PoPs sends, in the simulator. It has no TLS, TCP, pings, probes or forwarded gossip. */
