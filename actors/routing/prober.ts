@@ -181,7 +181,7 @@ export class Prober {
         });
         if (outcome === 'answered') {
           // The failures before the first answer must not count from now on.
-          if (!this.#mustAnswer(about)) subject.state = new Hysteresis();
+          if (!this.#mustAnswer(about)) subject.state &&= new Hysteresis();
           this.#answered.set(key, true);
           return true;
         }

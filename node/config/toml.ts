@@ -31,9 +31,9 @@ export function readToml(
   const { text, warning } = written;
   try {
     const table = parse(text);
-    const units = [...new Set(unitWarnings(table, ''))]
-      .slice(0, WARNINGS_MAX)
-      .map((one) => `${file}: ${one}`);
+    const all = [...new Set(unitWarnings(table, ''))];
+    const more = all.length > WARNINGS_MAX ? [`${all.length - WARNINGS_MAX} more such warnings`] : [];
+    const units = [...all.slice(0, WARNINGS_MAX), ...more].map((one) => `${file}: ${one}`);
     return { text, table, warnings: warning ? [warning, ...units] : units };
   } catch (error) {
     if (!(error instanceof TomlError)) throw error;

@@ -94,7 +94,10 @@ scrape_configs:
 const POPS_LIMITS = `## PoPs
 
 DNS supports ${FULL_MESH} PoPs. In a larger cluster, a PoP is connected to only some of the others, and its name server returns only those.
-\`presage status\` then warns if a site has a zone.`;
+\`presage status\` then warns if a site has a zone.
+
+Traffic between PoPs grows with their number. Each of 64 idle PoPs sends about 21 GB a month in 28 messages a second, and receives as much. That is
+from the simulator (\`npm run bench -- many-sites traffic\`), so TCP, TLS, pings, health checks and forwarded gossip come on top.`;
 
 const LIMITS_INTRO = `# Limits
 

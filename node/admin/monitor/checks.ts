@@ -31,13 +31,15 @@ import type { MonitorParts } from './parts.ts';
 
 /** `status` waits for this, also when a peer hangs, real ms. */
 const DEADLINE_MS = 1_500;
-/** Maximum number of findings that are problems of their own. A report has room for few. */
-const PROBLEMS_MAX = 3;
 
 type Needs = Pick<
   MonitorParts,
   'audience' | 'clock' | 'edge' | 'nameOf' | 'network' | 'operator' | 'peers' | 'streams'
 >;
+
+const URGENT = 2;
+const urgencyOf = ({ isTrial, findings: [worst] }: RuleReport): number =>
+  isTrial || worst?.isProblem ? URGENT : worst ? 1 : 0;
 
 /** Returns the results of this PoP for the sites whose URLs the `caller` may know. */
 export function ownChecks(
@@ -45,8 +47,6 @@ export function ownChecks(
   caller: PopId,
   request: ChecksRequest,
 ): ChecksReport {
-  const urgencyOf = ({ isTrial, findings: [worst] }: RuleReport) =>
-    isTrial || worst?.isProblem ? 2 : worst ? 1 : 0;
   const rules = edge.checks.ledger
     .report(clock.monotonic())
     .filter(
@@ -76,11 +76,14 @@ export async function clusterChecks(parts: Needs, wanted: string | undefined): P
   };
   const reports = await Promise.all(others.map(ask));
   const silent = others.filter((pop, at) => !reports[at] && parts.nameOf(pop) !== undefined);
+  const all = [ownChecks(parts, peers.self, request).rules, ...reports.map((rules) => rules ?? [])];
+  // A report that is full of urgent rows may have left some out. It counts as missing, so no rule passes without them.
+  const cut = all.filter((rules) => rules.filter((rule) => urgencyOf(rule) === URGENT).length === RULES_MAX);
   return {
     ...summarize(
       sites,
-      [...ownChecks(parts, peers.self, request).rules, ...reports.flatMap((rules) => rules ?? [])],
-      (site) => silent.filter((pop) => audience.allows(site, pop)).length,
+      all.flat(),
+      (site) => silent.filter((pop) => audience.allows(site, pop)).length + cut.length,
     ),
     unreachable: silent.flatMap((pop) => parts.nameOf(pop) ?? []).sort(),
   };
@@ -206,5 +209,5 @@ export function checkProblems(sites: readonly Site[], reports: readonly RuleRepo
       `${id} ${rule}`.trim(),
     );
   });
-  return problems.sort((a, b) => (a.subject < b.subject ? -1 : 1)).slice(0, PROBLEMS_MAX);
+  return problems.sort((a, b) => (a.subject < b.subject ? -1 : 1));
 }

@@ -129,11 +129,14 @@ class Run {
     }
     const answers = new OriginAnswers(origin, clock, comparisons.length);
     await this.#ask(comparisons, answers);
+    const findings = inTurns([...this.#findings.values()]);
+    const unlisted =
+      findings.length > LISTED_MAX ? [`${findings.length - LISTED_MAX} more risks are not listed`] : [];
     return {
       played: this.#played,
       fetched: answers.sent,
-      findings: inTurns([...this.#findings.values()]).slice(0, LISTED_MAX),
-      doubts: listedDoubts([...this.#doubts]).map((one) => one.slice(0, TEXT_MAX)),
+      findings: findings.slice(0, LISTED_MAX),
+      doubts: listedDoubts([...unlisted, ...this.#doubts]).map((one) => one.slice(0, TEXT_MAX)),
       cache: this.#cache,
     };
   }

@@ -1,3 +1,4 @@
+import { SITES_MAX } from '../../cluster/charter/features.ts';
 import { BoundedMap } from '../../core/bounded-map.ts';
 import type { SiteId } from '../../core/ids.ts';
 import { hash32 } from '../../core/math/rendezvous.ts';
@@ -25,7 +26,6 @@ const LENGTH_MIN = 16;
 /** Files after which a new sequence begins, because the visit of a network with many clients may never end. */
 const LENGTH_MAX = 2_048;
 const VISITS_MAX = 2_048;
-const SITES_MAX = 256;
 /** Minimum measured chance of a request at which a file is replicated. */
 const CHANCE_MIN = 0.5;
 /** Misses before a visit queries peers. Backs off linearly, up to the maximum, while no peer has a match. */
