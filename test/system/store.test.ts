@@ -3,8 +3,9 @@ import { mkdirSync, readdirSync, renameSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../node/admin/rpc/methods/methods.ts';
-import { http, scratch, startDaemon } from '../e2e/daemon.ts';
+import { http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin } from '../e2e/origin.ts';
+import { IS_LONG } from '../support/programs.ts';
 
 const pathsOf = (name: string, count: number, bytes: number): string[] =>
   Array.from({ length: count }, (_, at) => `/${bytes}/${name}-${at}.bin`);
@@ -92,6 +93,37 @@ describe('The store of a running PoP', () => {
     await restart(() => renameSync(`${bad}.away`, bad));
     expect([await missesOf(paths), await failed()]).toEqual([[...purged, ...written], []]);
     expect((await status()).storage.diskBudget).toBe(300 * 2 ** 20);
+  });
+
+  it.runIf(IS_LONG).each([
+    { purges: 3_000, isKept: true },
+    { purges: 12_000, isKept: false },
+  ])('lets no purged file return with a disk that has missed $purges purges', async ({ purges, isKept }) => {
+    const disk = join(scratch(onTestFinished), 'disk');
+    mkdirSync(disk);
+    const { running, missesOf, restart } = await start(
+      '--storage-disks',
+      `${disk}=1GiB`,
+      '--memory-history',
+      '1MiB',
+      '--http-warm',
+      'off',
+    );
+    const [kept, purged] = [pathsOf('kept', 2, 5_000), pathsOf('purged', 2, 6_000)];
+    const paths = [...kept, ...purged];
+    await expect.poll(() => missesOf(paths)).toEqual([]);
+    await restart(() => renameSync(disk, `${disk}.away`));
+    await running().rpc('purge', { tag: 'dir-6000' });
+    for (let done = 0; done < purges; done += 32) {
+      const tag = Array.from({ length: 32 }, (_, at) => `t${done + at}`).join(' ');
+      await until('the budget allows it', () =>
+        running()
+          .rpc('purge', { tag })
+          .then(() => true),
+      );
+    }
+    await restart(() => renameSync(`${disk}.away`, disk));
+    expect(await missesOf(paths)).toEqual(isKept ? purged : paths);
   });
 
   it('starts with a new data directory beside its old disk, and names the command that adopts it', async () => {

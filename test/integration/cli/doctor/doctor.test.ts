@@ -31,7 +31,11 @@ await createCharter(
   'version = 1\nregions = ["eu"]',
 );
 for (const [name, age] of Object.entries({ good: 0, old: 360, expired: 366, future: -1, revoked: 0 })) {
-  const { pop } = await createPop(operator, { name, region: 'eu' }, { now: Date.now() - age * DAY_MS });
+  const { pop } = await createPop(
+    operator,
+    { name, region: 'eu', days: 365 },
+    { now: Date.now() - age * DAY_MS },
+  );
   if (name === 'revoked') await revoke(operator, [pop], { now: 0 });
 }
 await createPop(operator, { name: 'odd', region: 'mars', addressesV4: ['192.0.2.1'] }, { now: Date.now() });
