@@ -139,7 +139,9 @@ export class Reports {
     this.#ahead.pulls.served(requested, served);
     if (resolved.site.watch) deps.watch?.(requested, served);
     if (shareable && !isRefusal(status) && weight !== 0) this.#context.repeated.count(requested, stored, at);
-    if (stored && stored.readers !== 'guests') stored.readers = request.mayBeMember ? 'members' : 'guests';
+    // Reading the cookies of each hit would cost a tenth of its time.
+    if (stored && (!stored.readers || (stored.readers === 'members' && at >= stored.watchedUntil)))
+      stored.readers = request.mayBeMember ? 'members' : 'guests';
     if (shareable && stored) refresher.watch(stored, at);
     deps.observe({
       key16: resolved.key16,

@@ -1,3 +1,4 @@
+import { memoized } from '../core/memoized.ts';
 import { coverageOf, listed, patternOf } from './patterns.ts';
 
 /** The cookies with which analytics and advertising count visits. No server is known to read them. */
@@ -6,6 +7,6 @@ const COUNTING =
 /** The cookies of such tools that name a person or record consent. Some servers adapt their pages to them. */
 const NAMING = '_gat* __hs* hubspotutk ajs_* Optanon* CookieConsent cookieconsent_*';
 
-export const isCountingCookie = coverageOf(listed(COUNTING.split(' '), patternOf));
+export const isCountingCookie = memoized(coverageOf(listed(COUNTING.split(' '), patternOf)));
 
 export const isAnalyticsCookie = coverageOf(listed(`${COUNTING} ${NAMING}`.split(' '), patternOf));

@@ -30,12 +30,10 @@ export function laneOf(request: Classified): Lane {
   return request.resolved?.signed ? 'signed' : 'anonymous';
 }
 
-/** Returns the distinct names in a Cookie header. A value without a name has the empty one. */
-export const cookieNamesIn = (line: string): string[] => [
-  ...new Set(
-    line
-      .split(';')
-      .filter((cookie) => cookie.trim() !== '')
-      .map((cookie) => cookie.slice(0, Math.max(0, cookie.indexOf('='))).trim()),
-  ),
-];
+/** Returns the names in a Cookie header. A value without a name has the empty one. */
+export function cookieNamesIn(line: string): string[] {
+  const names: string[] = [];
+  for (const cookie of line === '' ? [] : line.split(';'))
+    if (cookie.trim() !== '') names.push(cookie.slice(0, Math.max(0, cookie.indexOf('='))).trim());
+  return names;
+}

@@ -195,7 +195,9 @@ export class EdgeRequest {
 
   /** Names of the cookies that the origin gets if the request is passed on. */
   get cookies(): readonly string[] {
-    this.#cookies ??= cookieNamesIn(this.mustRestore ? this.allCookies : this.#received('cookie').join(';'));
+    this.#cookies ??= cookieNamesIn(
+      this.#withAllCookies && this.mustRestore ? this.allCookies : this.#received('cookie').join(';'),
+    );
     return this.#cookies;
   }
 

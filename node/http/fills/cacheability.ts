@@ -130,7 +130,8 @@ export class Cacheability {
   }
 
   #setStreak({ key, site }: Resolved, length: number): void {
-    this.#streaks.set(patternOf(key), { site: site.id, length });
+    const pattern = patternOf(key);
+    if (this.#streaks.get(pattern)?.length !== length) this.#streaks.set(pattern, { site: site.id, length });
   }
 
   #streakOf({ key }: Resource): number {

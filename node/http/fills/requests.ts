@@ -68,7 +68,8 @@ export function sharedRequest(context: EdgeContext, exchange: Exchange, stripped
     lines: isPersonal
       ? (name) => (isHidden(name) || PERSONAL_FACTS.has(name) ? [] : request.lines(name))
       : request.lines,
-    headers: fields.filter(([name]) => name === 'via' || !isHidden(name)),
+    headers:
+      request.lane === 'anonymous' ? fields : fields.filter(([name]) => name === 'via' || !isHidden(name)),
     credentials: isAuthorized ? fields.filter(([name]) => CREDENTIALS.has(name)) : [],
     requester: permit,
     stripped,

@@ -21,6 +21,8 @@ export interface GrowthChecks {
 /** What earlier responses have shown about a URL. None of it can make a response storable. Times are monotonic ms. */
 export interface UrlRecord {
   site?: SiteId;
+  /** Its place in the order in which records are forgotten. */
+  place?: number;
   /** Why the last response could not be stored. */
   whyUncacheable?: Uncacheable | undefined;
   /** Whether it has had a response that others could reuse, which need not be its last one. */
@@ -33,6 +35,8 @@ export interface UrlRecord {
   varyNames?: readonly string[];
   /** The way of the next range of a file that was not sliced: fetch all of it, or pass the range on at once. */
   unsliced?: 'fetch' | 'pass' | undefined;
+  /** Whether it is known to have a marker. Most URLs have none, and ending one costs a read of the disk. */
+  hasMarker?: boolean;
   growth?: GrowthChecks;
   /** See `Pauses`. */
   pausedUntil?: number;
@@ -47,14 +51,18 @@ const EMPTY: Readonly<UrlRecord> = Object.freeze({});
 /** The records of the URLs that were missed last. A URL is forgotten as a whole, and is then like a new one. */
 export class UrlRecords {
   readonly #records = new BoundedMap<Key16, UrlRecord>(RECORDS_MAX);
+  #places = 0;
 
   get(key16: Key16): Readonly<UrlRecord> {
     return this.#records.get(key16) ?? EMPTY;
   }
 
-  /** Returns a record for a change, and makes it the last to be forgotten. */
+  /** Returns a record for a change, and keeps it from being forgotten soon. */
   edit(key16: Key16): UrlRecord {
     const record = this.#records.get(key16) ?? {};
+    // Moving an entry at each request would slow down all look-ups of a popular URL.
+    if (record.place !== undefined && this.#places - record.place < RECORDS_MAX / 4) return record;
+    record.place = this.#places++;
     this.#records.set(key16, record);
     return record;
   }

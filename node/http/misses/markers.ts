@@ -9,6 +9,7 @@ import type { EdgeContext } from '../cache/context.ts';
 import type { Fetched } from '../cache/stored-response.ts';
 import { patternOf } from '../fills/cacheability.ts';
 import { hashOfWhole, lengthOf, MEASURED_MAX, needsBody } from '../fills/stripped-responses.ts';
+import type { UrlRecords } from '../fills/url-records.ts';
 import { ArrivingBody } from '../messages/origin-body.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import type { CachePolicy } from '../semantics/cache-policy.ts';
@@ -52,10 +53,12 @@ export interface Finding {
 /** Leaves, finds and ends markers. */
 export class MarkerKeeper {
   readonly #context: EdgeContext;
+  readonly #records: UrlRecords;
   /** Times are monotonic ms. */
   readonly #folders = new BoundedMap<number, { refusals: number; pausedUntil: number }>(FOLDERS_MAX);
 
-  constructor(context: EdgeContext) {
+  constructor(context: EdgeContext, records: UrlRecords) {
+    this.#records = records;
     this.#context = context;
   }
 
@@ -63,6 +66,7 @@ export class MarkerKeeper {
     const { markers, clock, demand } = this.#context.deps;
     const marker = await markers.get(markerName(resolved));
     const { names, withheld, isMatched, pausedUntil } = marker ?? EMPTY;
+    if (withheld.length > 0) this.#records.edit(resolved.key16).hasMarker = true;
     const pauseMs = pausedUntil - clock.now();
     const isPaused =
       (pauseMs > 0 && pauseMs <= PAUSE_MS.url) ||
@@ -116,6 +120,7 @@ export class MarkerKeeper {
           ],
         };
       });
+      this.#records.edit(resolved.key16).hasMarker = true;
       left(isShareable || !hasCookies ? length : undefined);
     };
     const length = mayBeShared ? lengthOf(response) : 0;
@@ -126,8 +131,10 @@ export class MarkerKeeper {
     return hashed(response, (body) => mark(body?.length ?? length, body?.hash));
   }
 
-  /** Ends the marker of a URL, if it has one. */
+  /** Ends the marker of a URL, if this PoP remembers one. Any other ends at its next comparison. */
   end(resolved: Resolved): void {
+    if (!this.#records.get(resolved.key16).hasMarker) return;
+    this.#records.edit(resolved.key16).hasMarker = false;
     this.#update(resolved, (marker) => (marker?.withheld.length ? { ...marker, withheld: [] } : marker));
   }
 

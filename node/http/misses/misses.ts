@@ -7,7 +7,7 @@ import type { SlicedFile } from '../../../protocol/core/slices.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import { ABANDONED } from '../admission/quotas.ts';
-import type { EdgeRequest } from '../admission/request.ts';
+import type { EdgeRequest, Resolved } from '../admission/request.ts';
 import type { Cache, Found } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Lookup, reuseOf, type Selected } from '../cache/lookup.ts';
@@ -34,7 +34,8 @@ import { Crossings, isExpected, queueOf, speaksForAll } from './crossings.ts';
 import { Growth } from './growth.ts';
 import { MarkerKeeper } from './markers.ts';
 import { type Miss, Outcomes } from './outcomes.ts';
-import { narrowingOf, Passes } from './passes.ts';
+import { narrowingOf } from './pass-sender.ts';
+import { Passes } from './passes.ts';
 import { type MissPlan, planMiss } from './plan-miss.ts';
 
 // The path of a miss. Only a response shows whether it can be shared, so a miss is a loop of attempts. In each one,
@@ -72,7 +73,7 @@ export class Misses implements SliceMisses, AffectedFills {
     this.#cache = cache;
     this.#lookup = lookup;
     this.#fills = fills;
-    this.#markers = new MarkerKeeper(context);
+    this.#markers = new MarkerKeeper(context, fills.records);
     this.#crossings = new Crossings(context, fills.records, this.#markers);
     this.#outcomes = new Outcomes(context, cache, fills, this.#markers);
     this.#passes = new Passes(context, { cache, fills, markers: this.#markers, outcomes: this.#outcomes });
@@ -302,7 +303,7 @@ export class Misses implements SliceMisses, AffectedFills {
     return this.#outcomes.replyOf(miss, wanted, joined, this.#fills.share(wanted, joined));
   }
 
-  /** Whether an anonymous request is passed on as it came, because its URL has just had an unstorable response. */
+  /** Whether an anonymous request is passed on as it came, because its URL or its path has had only unstorable responses. */
   #isUnshareable({ exchange: { request, resolved, child }, stale }: Miss): boolean {
     const { clock, fetchTimes } = this.#context.deps;
     if (
@@ -313,11 +314,16 @@ export class Misses implements SliceMisses, AffectedFills {
       request.range !== undefined
     )
       return false;
+    const record = this.#fills.records.get(resolved.key16);
+    const isUnstorable =
+      isPassed(record, '', clock.monotonic()) || (!record.wasReusable && this.#avoidsParent(resolved));
     // A PoP that cannot reach the origin needs a parent, and so a fill.
-    return (
-      isPassed(this.#fills.records.get(resolved.key16), '', clock.monotonic()) &&
-      !fetchTimes.isFailing(resolved.site.id)
-    );
+    return isUnstorable && !fetchTimes.isFailing(resolved.site.id);
+  }
+
+  /** A parent could not store the response either, and a stream would end with that PoP. */
+  #avoidsParent(resolved: Resolved): boolean {
+    return resolved.site.shield !== 'home' && this.#fills.cacheability.isUnstorablePath(resolved);
   }
 
   /** Throws `CONTENT_UNCACHEABLE` if a child must add its client's cookies, or would have no use for the response. */
@@ -372,10 +378,7 @@ export class Misses implements SliceMisses, AffectedFills {
       staleIfError: this.#context.stalePolicy.allows(stale?.stored, request.lines),
       skipsPeers: !plan.asksPeers,
       interim,
-      // A parent could not store the response either, and a stream would end with that PoP.
-      isDirect:
-        !plan.asksPeers ||
-        (resolved.site.shield !== 'home' && this.#fills.cacheability.isUnstorablePath(resolved)),
+      isDirect: !plan.asksPeers || this.#avoidsParent(resolved),
     });
     if (!plan.isNarrowed) return wanted;
     const narrowing = narrowingOf(request);

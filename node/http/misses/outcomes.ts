@@ -1,4 +1,5 @@
 import { coded, type ErrorCode, type PresageError } from '../../../protocol/core/errors.ts';
+import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { commonVariant, isParticular } from '../../../protocol/core/replica.ts';
@@ -312,6 +313,7 @@ export class Outcomes {
     const source = { why: miss.why, originStatus: response.status, detail: outcome.why, marker: miss.marker };
     const size = rangeIn(response)?.size;
     const fits = size !== undefined && size <= this.#context.options.maxObjectBytes;
+    if (outcome.why !== 'partial' && !isDistress(response.status)) this.#markers.end(exchange.resolved);
     if (wanted.crossed) return this.passAndRecord(exchange, response, source);
     if (wanted.ownRange) {
       if (fits && this.#fills.slicer.isStorable(wanted, response)) record.unsliced = 'fetch';

@@ -42,7 +42,8 @@ function prohibitionsIn(headers: Fields): string[] {
   const found: string[] = [];
   for (const [name, value] of headers) {
     if (name === 'x-accel-expires' && value === '0') found.push('no-store', 'no-cache');
-    else if (OF_VENDOR.test(name)) found.push(...(value.match(PROHIBITION) ?? []));
+    else if (name !== 'cache-control' && name.endsWith('-control') && OF_VENDOR.test(name))
+      found.push(...(value.match(PROHIBITION) ?? []));
   }
   return found;
 }

@@ -1,0 +1,297 @@
+import { coded } from '../../../protocol/core/errors.ts';
+import { isDistress, isFailure } from '../../../protocol/core/origin-statuses.ts';
+import { isParticular } from '../../../protocol/core/replica.ts';
+import type { Stripped } from '../../../protocol/replication/parent-messages.ts';
+import { ABANDONED } from '../admission/quotas.ts';
+import type { EdgeRequest } from '../admission/request.ts';
+import type { Cache } from '../cache/cache.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import { freshen } from '../cache/freshen.ts';
+import type { Reply } from '../cache/reply.ts';
+import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
+import { failureReply } from '../delivery/errors.ts';
+import { endOf } from '../fills/endless.ts';
+import type { PersonalRequest } from '../fills/fill.ts';
+import { type Fill, notesOf } from '../fills/fill.ts';
+import { fillFor } from '../fills/fill-request.ts';
+import type { Fills } from '../fills/fills.ts';
+import { fetchDirectly, ticketFor } from '../fills/origin-fetch.ts';
+import { sharedRequest } from '../fills/requests.ts';
+import { isRevalidable } from '../fills/revalidations.ts';
+import { validated } from '../fills/stripped-responses.ts';
+import { withdrawExpired } from '../fills/withdrawals.ts';
+import { Cancellation } from '../messages/cancellation.ts';
+import { discard } from '../origins/bodies.ts';
+import type { OriginResponse } from '../origins/origin.ts';
+import type { CachePolicy, NotStored } from '../semantics/cache-policy.ts';
+import { isWithheld, whyNotStored } from '../semantics/cache-policy.ts';
+import type { Fields } from '../semantics/fields.ts';
+import { endToEnd, firstOf } from '../semantics/fields.ts';
+import { isRemoval } from '../semantics/removals.ts';
+import { NARROWING } from '../semantics/request-fields.ts';
+import { confirms } from '../semantics/validators.ts';
+import { variantFor } from '../semantics/variants.ts';
+import { isOwnResponse, whyNotCrossing, withdraws } from './crossings.ts';
+import type { MarkerKeeper } from './markers.ts';
+import type { Miss } from './outcomes.ts';
+import { OBTAINED, type Outcomes } from './outcomes.ts';
+import { copyAfterMarker } from './peer-copies.ts';
+
+/** The result of a pass for the requests that wait: a response in a fill, a reason to start again, such as a marker, or nothing. */
+export type Left = Fill | 'again' | 'nothing';
+
+/** One request on its way to the origin. */
+export interface Pass {
+  readonly miss: Miss;
+  readonly sent: PersonalRequest;
+  readonly queue: string;
+  /** Whether its response tells nothing about other requests, so that it neither waits nor lets others wait. */
+  readonly isSolitary: boolean;
+  /** Releases the requests that wait. Only the first call counts. */
+  leave(left: Left): void;
+  /** Set while a marker waits for the end of the body. */
+  isMarking?: boolean;
+}
+
+export interface PassParts {
+  readonly cache: Cache;
+  readonly fills: Fills;
+  readonly markers: MarkerKeeper;
+  readonly outcomes: Outcomes;
+}
+
+/** Sends passes to the origin. Their responses may enter the store (`crossings.ts`), or leave a marker (`markers.ts`). */
+export class PassSender {
+  readonly #context: EdgeContext;
+  readonly #parts: PassParts;
+
+  constructor(context: EdgeContext, parts: PassParts) {
+    this.#context = context;
+    this.#parts = parts;
+  }
+
+  /** Returns `undefined` if the response was of no use, and the request must be sent in another form. */
+  async send(pass: Pass): Promise<Reply | undefined> {
+    const { miss, sent } = pass;
+    const { fills, outcomes } = this.#parts;
+    const { request, resolved, permit, interim } = miss.exchange;
+    const { stalePolicy, deps, pop } = this.#context;
+    const stored = miss.stale?.stored;
+    const isDispensable = stalePolicy.allows(stored, request.lines);
+    if (isDispensable && fills.pauses.has(resolved.key16)) return outcomes.staleAfter(miss, 429);
+    const own =
+      stored && !stored.file && isOwnResponse(sent, stored) && isRevalidable(this.#context, stored)
+        ? stored
+        : undefined;
+    const validators = own && !request.range ? fills.revalidations.conditionsFor(own, deps.demand.now()) : [];
+    const isNarrowed =
+      validators.length === 0 &&
+      !miss.isBackground &&
+      (request.range !== undefined || (request.conditional && !sent.stripped));
+    const hasChanged = fills.watchChanges(resolved.key16);
+    // Once a fill has the response, other clients may need it.
+    const signal = new Cancellation();
+    const cancel = () => signal.abort(ABANDONED);
+    permit.signal.addEventListener('abort', cancel);
+    try {
+      let fetched = await fetchDirectly(this.#context, sent, isNarrowed ? narrowingOf(request) : validators, {
+        ticket: ticketFor(this.#context, resolved),
+        stored,
+        method: 'GET',
+        fills: sent.needsForwardAuth ? undefined : 'resource',
+        isPassed: true,
+        isDispensable,
+        signal,
+        interim,
+      });
+      permit.signal.removeEventListener('abort', cancel);
+      const { response } = fetched;
+      fills.pauses.observe(resolved, sent.lines, response);
+      const other = isFailure(response.status)
+        ? outcomes.staleAfter(miss, response.status)
+        : this.#mayBeKept(pass, response) && (await this.#kept(pass, fetched));
+      if (other) {
+        discard(response);
+        return other;
+      }
+      if (own && validators.length > 0) {
+        fills.revalidations.observe(own, fetched);
+        if (response.status === 304) return await this.#confirmed(pass, own, fetched);
+      }
+      if (sent.stripped) {
+        const valid = await this.#validated(pass, sent.stripped, response);
+        if (!valid) return undefined;
+        fetched = { ...fetched, response: valid };
+      }
+      return await this.#replyOf(pass, fetched, hasChanged(), cancel);
+    } catch (thrown) {
+      const error = coded(thrown);
+      if (error.code === 'HTTP_OVERLOADED') throw error;
+      return outcomes.staleAfter(miss, error) ?? failureReply(error, pop, miss.why);
+    }
+  }
+
+  #mayBeKept({ miss, sent: { resolved }, isSolitary }: Pass, response: OriginResponse): boolean {
+    return (
+      !isSolitary && !miss.lacksSlices && isRemoval(resolved.effectiveRules.settings, resolved.key, response)
+    );
+  }
+
+  /** Returns the reply with a file that the origin has removed, if `keepRemoved` keeps it. */
+  async #kept(miss: Pass, fetched: Fetched): Promise<Reply | undefined> {
+    const { cache, fills } = this.#parts;
+    const wanted = fillFor('client', sharedRequest(this.#context, miss.exchange));
+    const asking = { invalidated: false, awaited: Promise.resolve() };
+    const kept = await fills.removed.inPlaceOf({ kind: 'fetched', fetched }, asking, wanted);
+    if (kept.kind !== 'stored') return undefined;
+    const source = { why: miss.why, ...OBTAINED[kept.how] };
+    return cache.storedReply(this.#context.stored(kept.replica), source, this.#context.deps.demand.now());
+  }
+
+  /** Applies a 304 to the client's own variant. If that fails, the next attempt has no validator. */
+  async #confirmed(
+    { miss, sent, leave }: Pass,
+    own: StoredResponse,
+    fetched: Fetched,
+  ): Promise<Reply | undefined> {
+    const { index, demand } = this.#context.deps;
+    fetched.response.body.destroy();
+    const freshened = await freshen(this.#context, sent.resolved, own, fetched);
+    if (freshened?.kind !== 'stored') {
+      await index.drop(own.replica.key16, own.replica.variant);
+      miss.stale = undefined;
+      return undefined;
+    }
+    leave('again');
+    const source = { why: miss.why, ...OBTAINED.revalidated };
+    const reply = this.#parts.cache.storedReply(
+      this.#context.stored(freshened.replica),
+      source,
+      demand.now(),
+    );
+    return { ...reply, personal: sent.stripped ? undefined : freshened.personal };
+  }
+
+  async #validated(
+    { miss, sent: { resolved } }: Pass,
+    stripped: Stripped,
+    response: OriginResponse,
+  ): Promise<OriginResponse | undefined> {
+    const { markers } = this.#parts;
+    const result = await validated(this.#context, resolved, stripped, response);
+    if (typeof result !== 'string') {
+      markers.matched(resolved, stripped);
+      return result;
+    }
+    markers.discarded(resolved, stripped, result);
+    miss.discarded = result;
+    return undefined;
+  }
+
+  /** Stores the origin's response if it may cross, and otherwise passes it on. */
+  #replyOf(
+    pass: Pass,
+    fetched: Fetched,
+    hasChanged: boolean,
+    cancel: () => void,
+  ): Reply | Promise<Reply | undefined> {
+    const { miss, sent } = pass;
+    const { markers, outcomes } = this.#parts;
+    const { exchange } = miss;
+    const { request, resolved } = exchange;
+    const { status, length = 0 } = fetched.response;
+    // A file that is missing for everyone proves nothing about cookies, and any client could name three of those.
+    if (miss.discarded === 'refused' && (status < 300 || status === 304)) markers.refused(resolved);
+    const policy = this.#context.policyOfWhole(resolved, fetched.response);
+    const why = whyNotCrossing(request, sent, status, policy);
+    // A file that is or must be stored in slices gets them from stripped requests.
+    const isSliced =
+      request.lane === 'personal' &&
+      (miss.lacksSlices || miss.stale?.stored.file || length > this.#context.options.maxObjectBytes);
+    const detail = why ?? (isSliced && request.cookies.length > 0 ? whyNotStored(sent, policy) : undefined);
+    if (!detail && status !== 206 && status !== 304 && !hasChanged)
+      return this.#stored(pass, fetched, policy, cancel);
+    const response = hasChanged ? fetched.response : this.#learn(pass, fetched, policy, detail);
+    if (sent.isRestored && !miss.isBackground) request.restore();
+    const source = { why: miss.why, originStatus: status, detail: detail ?? 'partial', marker: miss.marker };
+    return outcomes.passAndRecord(exchange, response, source);
+  }
+
+  #stored(
+    { miss, sent, queue, leave }: Pass,
+    fetched: Fetched,
+    policy: CachePolicy,
+    cancel: () => void,
+  ): Promise<Reply | undefined> {
+    const { fills, outcomes } = this.#parts;
+    const { request, resolved } = miss.exchange;
+    const { response } = fetched;
+    const shared = sharedRequest(this.#context, miss.exchange);
+    const crossed = { variant: variantFor(sent.lines, response), notes: notesOf(sent, response.headers) };
+    const wanted =
+      request.lane === 'personal' ? fillFor('passed', shared, { crossed }) : fillFor('client', shared);
+    const fill = fills.adopt(wanted, fetched, cancel);
+    void fill.done.then((replica) => {
+      if (replica && isParticular(replica.variant)) void fills.commonVariants.consider(sent, replica);
+    });
+    if (queue !== '' && policy.lifetimeMs > 0) fills.cacheability.reusable(resolved, queue);
+    else if (queue !== '') fills.cacheability.notReusable(resolved, queue, response.status);
+    leave(fill);
+    return outcomes.replyOf(miss, wanted, { fill, leader: true });
+  }
+
+  /** Records what a response that stays out of the store has shown. The client must read the returned one. */
+  #learn(pass: Pass, fetched: Fetched, policy: CachePolicy, why: NotStored | undefined): OriginResponse {
+    const { miss, sent, queue, isSolitary } = pass;
+    const { fills, markers } = this.#parts;
+    const { request, resolved } = miss.exchange;
+    const { response } = fetched;
+    const { status } = response;
+    const stored = miss.stale?.stored;
+    if (!why || isDistress(status) || sent.directives.has('no-store')) return response;
+    if (stored && withdraws(request, sent, stored, status, why))
+      void withdrawExpired(this.#context, stored, status);
+    if (status !== 304) fills.cacheability.explain(resolved.key16, why);
+    if (isSolitary) return response;
+    if (status === 304) {
+      // Returning visitors send conditions, and would otherwise never renew an expired response.
+      const length = (stored?.file ?? stored?.replica)?.size;
+      const isSame =
+        isWithheld(why) &&
+        stored &&
+        firstOf(response.headers, 'etag') &&
+        confirms(response.headers, stored.headers, response.receivedAt);
+      if (isSame) this.#mark(pass, { ...fetched, response: { ...response, status: 200, length } }, policy);
+      return response;
+    }
+    if (isWithheld(why) && (status < 300 || request.cookies.length === 0))
+      return this.#mark(pass, fetched, policy);
+    markers.end(resolved);
+    fills.cacheability.notReusable(resolved, queue, status);
+    return response;
+  }
+
+  #mark(pass: Pass, fetched: Fetched, policy: CachePolicy): OriginResponse {
+    const { fills, markers } = this.#parts;
+    const { exchange } = pass.miss;
+    const { resolved } = exchange;
+    fills.noteVary(resolved.key16, policy.names);
+    // The end of a live stream is not worth waiting for.
+    pass.isMarking = endOf(resolved, fetched.response, policy) !== 'doubtful';
+    return markers.leave(exchange, fetched, policy, (length) => {
+      pass.leave(length === undefined ? 'nothing' : 'again');
+      if (length === undefined)
+        return fills.cacheability.notReusable(resolved, pass.queue, fetched.response.status);
+      fills.cacheability.reusable(resolved, pass.queue);
+      const copy = copyAfterMarker(this.#context, resolved, length);
+      // Peers count their failures, and the marker serves the next client.
+      if (copy) fills.complete(copy).catch(ignore);
+    });
+  }
+}
+
+/** Returns the range and the conditions of a request. */
+export const narrowingOf = ({ raw }: EdgeRequest): Fields =>
+  endToEnd(raw).filter(([name]) => NARROWING.has(name));
+
+const ignore = (): undefined => undefined;
