@@ -107,7 +107,7 @@ const SETTING: Meanings<typeof SETTINGS> = {
 const KEY: Meanings<NonNullable<Settings['key']>> = {
   query:
     'The only parameters that reach the origin and tell responses apart. `[]` removes all. `*` and `!` work as in conditions.',
-  cookies: 'The same for cookies. Their values are stored with the response, and reach other PoPs.',
+  cookies: 'The same for cookies. A response for one of them stays at its PoP.',
   headers: 'Request headers to treat as if `Vary` named them',
 };
 
