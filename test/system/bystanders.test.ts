@@ -3,6 +3,7 @@ import type { ServerResponse } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { request } from 'undici';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { startCluster } from '../e2e/cluster.ts';
 import { http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { startOrigin } from '../integration/http/origin.ts';
 import { FileOrigin, MIB } from '../support/file-origin.ts';
@@ -39,6 +40,33 @@ describe('What one client or purge does to the others', () => {
       expect(Buffer.from(await body.arrayBuffer()).equals(film)).toBe(true);
     },
   );
+
+  it('the death of a peer cuts no download, with or without a session', async () => {
+    const origin = new FileOrigin();
+    onTestFinished(() => origin.close());
+    const files = [0, 1, 2, 3].map((at) => origin.put(`/${at}`, randomBytes(7 * MIB)));
+    const cluster = await startCluster(scratch(onTestFinished), 2, {
+      origin: await origin.listen(),
+      site: 'shield = "off"',
+      exactSources: true,
+    });
+    onTestFinished(async () => void (await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')))));
+    await cluster.meshed();
+    const [pop, holder] = [cluster.pops[0]!, cluster.pops[1]!];
+    const host = 'files.example';
+    for (const at of files.keys()) await http({ url: `${holder.ready.http}/${at}`, headers: { host } });
+    await expect
+      .poll(async () => JSON.stringify(await pop.rpc('tag', { resource: `http://${host}/3` })))
+      .toContain('pop1');
+    const downloads = files.map(async (file, at) => {
+      const { body } = await request(`${pop.ready.http}/${at}`, {
+        headers: { host, ...(at % 2 && { cookie: 'session=1' }) },
+      });
+      holder.process.kill('SIGKILL');
+      return Buffer.from(await body.arrayBuffer()).equals(file);
+    });
+    expect(await Promise.all(downloads)).toEqual([true, true, true, true]);
+  });
 
   it('archives, forms, purges of other tags and long polls leave the rest alone', async () => {
     const held: ServerResponse[] = [];

@@ -109,7 +109,7 @@ export class PassSender {
       fills.pauses.observe(resolved, sent.lines, response);
       const other = isFailure(response.status)
         ? outcomes.staleAfter(miss, response.status)
-        : this.#mayBeKept(pass, response) && (await this.#kept(pass, fetched));
+        : this.#mayBeKept(pass, response) && (await this.#kept(miss, fetched));
       if (other) {
         discard(response);
         return other;
@@ -138,7 +138,7 @@ export class PassSender {
   }
 
   /** Returns the reply with a file that the origin has removed, if `keepRemoved` keeps it. */
-  async #kept(miss: Pass, fetched: Fetched): Promise<Reply | undefined> {
+  async #kept(miss: Miss, fetched: Fetched): Promise<Reply | undefined> {
     const { cache, fills } = this.#parts;
     const wanted = fillFor('client', sharedRequest(this.#context, miss.exchange));
     const asking = { invalidated: false, awaited: Promise.resolve() };

@@ -252,3 +252,14 @@ it('gives its own 502 all responseHeaders except those for caches', async () => 
     'no-store',
   ]);
 });
+
+it('gives a client with a session a file that keepRemoved keeps', async () => {
+  const { get, under, origin } = await begin(
+    (_, response) => void response.writeHead(200, { 'cache-control': 'max-age=60' }).end('code'),
+    'keepRemoved = "1d"',
+  );
+  await get({}, '/a.js');
+  under.demand.push(61_000);
+  origin.handler = (_, response) => void response.writeHead(404).end();
+  expect((await get({ cookie: 'session=1' }, '/a.js')).text).toBe('code');
+});
