@@ -114,8 +114,8 @@ describe('The store of a running PoP', () => {
     await expect.poll(() => missesOf(paths)).toEqual([]);
     await restart(() => renameSync(disk, `${disk}.away`));
     await running().rpc('purge', { tag: 'dir-6000' });
-    for (let done = 0; done < purges; done += 32) {
-      const tag = Array.from({ length: 32 }, (_, at) => `t${done + at}`).join(' ');
+    for (let done = 0; done < purges; done += 25) {
+      const tag = Array.from({ length: 25 }, (_, at) => `t${done + at}`).join(' ');
       await until('the budget allows it', () =>
         running()
           .rpc('purge', { tag })
