@@ -386,7 +386,10 @@ describe('Origin requests', () => {
     expect((await get('/a?presage-signature=s', headers)).status).toBe(200);
     const [seen] = origin.seen;
     expect(seen?.url).toBe('/a');
-    expect(seen?.headers).toMatchObject({ 'x-forwarded-host': `127.0.0.1:${under.port}`, 'x-request-id': 'kept' });
+    expect(seen?.headers).toMatchObject({
+      'x-forwarded-host': `127.0.0.1:${under.port}`,
+      'x-request-id': 'kept',
+    });
     for (const name of ['x-original-url', 'forwarded', 'if-none-match'])
       expect(seen?.headers).not.toHaveProperty(name);
   });

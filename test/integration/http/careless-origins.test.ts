@@ -39,7 +39,10 @@ describe.each([
     },
   );
 
-  it.each([['authorization', 'down'], ['x-key', 'first']])('for a client with %s leaves "%s" for outages', async (name, left) => {
+  it.each([
+    ['authorization', 'down'],
+    ['x-key', 'first'],
+  ])('for a client with %s leaves "%s" for outages', async (name, left) => {
     await store(sends(200, { 'cache-control': 'max-age=10' }));
     origin.handler = withdrawn;
     under.demand.push(20_000);

@@ -1,10 +1,9 @@
-import { hash } from 'node:crypto';
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { realClock } from '../../support/edge-under-test.ts';
-import { begin, end, get, held, keyOf, origin, under } from './fill-fixture.ts';
+import { begin, end, get, held, origin, under } from './fill-fixture.ts';
 
 afterEach(end);
 

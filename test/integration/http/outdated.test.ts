@@ -81,7 +81,7 @@ describe('A page that is served while it is revalidated', () => {
     origin.handler = ({ headers }, response) =>
       void response.writeHead(200, FIELDS).end(headers['x-key'] ?? 'new');
     expect(await textOf({ 'x-key': 'own' })).toBe('own');
- await expect.poll(() => textOf()).toBe('new');
+    await expect.poll(() => textOf()).toBe('new');
   });
 
   it('stays with its client if the origin no longer names a header in Vary', async () => {
