@@ -14,7 +14,11 @@ export const INCIDENT_MS = 120_000;
 /** Interval between two test writes, the duration from which one is slow, and how many slow ones in a row count. */
 const WRITES = { everyMs: 10_000, slowMs: 500, slowMax: 2 };
 
-const DAMAGED = problem('DATA_DAMAGED', 'stored data was damaged', 'check the disk, and run `presage store check`');
+const DAMAGED = problem(
+  'DATA_DAMAGED',
+  'stored data was damaged',
+  'check the disk, and run `presage store check`',
+);
 const UNWRITABLE = problem(
   'DISK_ERRORS',
   'the disk has failed to read or write',
