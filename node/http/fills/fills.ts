@@ -420,6 +420,8 @@ export class Fills {
       return uncacheable(why);
     }
     const end = endOf(resolved, response, policy);
+    // Such a body turns the lock on only once it has ended. A further client would start in the past of a stream.
+    const mayBeEndless = end === 'doubtful' || (end === 'likely' && wasEndless);
     if (end === 'doubtful' && wasEndless && cacheability.wasNotReusable(key16))
       return uncacheable('event-stream');
     const fields = storedFields(response, policy.omit);
@@ -446,7 +448,7 @@ export class Fills {
       this.withdraw(fill);
     } else if (!request.crossed || !isParticular(variant)) {
       const record = () => cacheability.reusable(resolved, unknownPartOf(lines));
-      if (end === 'doubtful') void fill.done.then((replica) => replica && record());
+      if (mayBeEndless) void fill.done.then((replica) => replica && record());
       else if (!isSlice) record();
       if (!request.uncollapsed && !fill.invalidated)
         this.#publish(fill, this.nameOf({ resolved, lines, stored: undefined }));

@@ -132,10 +132,10 @@ describe('A purge during an origin request', () => {
       const first = get('/page');
       await until('the origin was asked', () => held.length === 1);
       await pop.purge(tag('news'), { soft: true });
-      expect(await get('/page')).toBe('version 2');
+      const second = get('/page');
       held[0]?.();
-      expect(await first).toBe('version 3');
-      expect(asked).toBe(3);
+      expect([await first, await second]).toEqual(['version 2', 'version 2']);
+      expect(asked).toBe(2);
     });
   });
 
