@@ -32,6 +32,8 @@ export interface ClusterOptions {
   readonly charter: Charter;
   /** Number of log lines that each PoP keeps. */
   readonly logLines: number;
+  /** See `SimulatedPopOptions`. */
+  readonly chunkMs?: number;
   originOf(pop: number, clock: Clock): OriginClient;
   overhear(message: Message): void;
 }
@@ -40,7 +42,7 @@ export interface ClusterOptions {
 export function buildCluster(
   clock: VirtualClock,
   draws: SeededDraws,
-  { settings, charter, logLines, originOf, overhear }: ClusterOptions,
+  { settings, charter, logLines, chunkMs, originOf, overhear }: ClusterOptions,
 ): SimulatedPop[] {
   const { pops, heuristic, audit, hasOcean } = settings;
   const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, {
@@ -80,6 +82,7 @@ export function buildCluster(
         disk: { minMs: 1, maxMs: 8 },
         speed: 1,
         logLines,
+        chunkMs,
         lies: { network: wiretap(overhear) },
         happened: () => undefined,
       }),

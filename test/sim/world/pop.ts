@@ -71,6 +71,8 @@ export interface SimulatedPopOptions {
   readonly work: SharedWork;
   readonly random: Random;
   readonly disk: DiskConditions;
+  /** Time to send one chunk to a peer, ms. By default, the bandwidth is unlimited. */
+  readonly chunkMs?: number | undefined;
   /** Ratio of demand time to real time. */
   readonly speed: number;
   /** Number of log lines to keep. */
@@ -237,7 +239,14 @@ export class SimulatedPop {
           });
           for (const list of [this.revocations, ...operator.revocations.lists]) if (list) made.revoke(list);
           if (operator.members.list) made.retire(operator.members.list);
-          return { ...made, transfers: virtualTransfers(made.streams, blobs!, { clock, random }) };
+          return {
+            ...made,
+            transfers: virtualTransfers(made.streams, blobs!, {
+              clock,
+              random,
+              chunkMs: this.#options.chunkMs,
+            }),
+          };
         },
         certificateAuthority: (deps) => authority.client(this.certificate.name, clock, deps),
         startPlanner: (options) => simulatedPlanner(options, life, work, lies ?? {}),

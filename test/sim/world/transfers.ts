@@ -5,6 +5,7 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Random } from '../../../protocol/core/ports/random.ts';
 import { type Streams, streamProtocol } from '../../../protocol/core/ports/streams.ts';
 import type { Transfers } from '../../../protocol/core/ports/transfers.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import { opaque } from '../../../protocol/core/wire/codec.ts';
 import type { OpenBlobs } from './blobs.ts';
 
@@ -31,13 +32,20 @@ interface Permit {
 export function virtualTransfers(
   streams: Streams,
   blobs: OpenBlobs,
-  { clock, random }: { readonly clock: Clock; readonly random: Random },
+  {
+    clock,
+    random,
+    chunkMs = 0,
+  }: { readonly clock: Clock; readonly random: Random; readonly chunkMs?: number | undefined },
 ): Transfers {
   const permits = new Map<string, Permit>();
+  let busyUntil = 0;
   streams.handle(CHUNK, async (from, request) => {
     const [token = '', index] = Buffer.from(request).toString().split(' ');
     const permit = permits.get(token);
     if (permit?.peer !== from || permit.until < clock.monotonic()) throw new PresageError('TRANSFER_TOKEN');
+    busyUntil = Math.max(busyUntil, clock.monotonic()) + chunkMs;
+    if (chunkMs > 0) await sleep(clock, busyUntil - clock.monotonic());
     return blobs.chunk(permit.content, Number(index));
   });
   return {

@@ -87,7 +87,7 @@ function drawDeath(draws: SeededDraws, steps: readonly Step[]): Step[] {
           {
             type: 'kill',
             pop: holder.person.pop,
-            at: reader.at + draws.between(50, 400),
+            at: reader.at + draws.between(150, 600),
             page: reader.page,
           } as const,
         ]

@@ -36,6 +36,8 @@ export async function simulate(plot: Plot): Promise<Recording> {
     settings: { ...plot, heuristic: 0, audit: 0.01 },
     charter: { ...charterOf(EPOCH_MS, 1), sites: [site] },
     logLines: Number.POSITIVE_INFINITY,
+    // A pull must take a while, so that its peer can die in the middle.
+    chunkMs: 80,
     overhear: ({ to, bytes }) => search(recording, to, 'messages', bytes),
     originOf: (pop, own) => {
       const delayMs = ORIGIN_MS + (plot.hasOcean && pop > 0 ? OCEAN_MS.origin : 0);

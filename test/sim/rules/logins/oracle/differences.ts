@@ -63,9 +63,7 @@ export function difference(one: Case): string | undefined {
   );
   if (usable.length === 0)
     return `stale: a client gets an expired response${isSigned(request) ? ' for a signed link' : ''}`;
-  return usable.every((source) => isWithdrawn(one, source))
-    ? 'stale: a client gets a withdrawn response'
-    : undefined;
+  return isWithdrawn(one, usable) ? 'stale: a client gets a withdrawn response' : undefined;
 }
 
 /** A PoP remembers a permission for longer than a plot lasts. */
@@ -99,7 +97,7 @@ function coversError(one: Case, source: Arrival): boolean {
 }
 
 /** Whether a PoP that had the response has passed a refusal on to a guest since its expiry. */
-function isWithdrawn({ others, arrivals, startedAt, page }: Case, source: Arrival): boolean {
+function isWithdrawn({ others, arrivals, startedAt, page }: Case, sources: readonly Arrival[]): boolean {
   const isPlain = ({ request, visit }: Exchange) =>
     isAnonymous(request) && visit.method === 'GET' && Object.keys(visit.headers).length === 0;
   const readersOf = (arrival: Arrival) =>
@@ -109,8 +107,8 @@ function isWithdrawn({ others, arrivals, startedAt, page }: Case, source: Arriva
         other.received?.isWhole &&
         other.received.headers[ARRIVAL_ID] === String(arrival.id),
     );
-  const holders = readersOf(source).map(({ visit }) => visit.person.pop);
-  const expiry = answeredAt(source) + lifetimeMs(source) + SLACK_MS;
+  const holders = sources.flatMap(readersOf).map(({ visit }) => visit.person.pop);
+  const expiry = Math.max(...sources.map((source) => answeredAt(source) + lifetimeMs(source))) + SLACK_MS / 2;
   return (
     !page.rule.authorize &&
     arrivals
@@ -120,7 +118,9 @@ function isWithdrawn({ others, arrivals, startedAt, page }: Case, source: Arriva
       .flatMap(readersOf)
       .some(
         ({ visit, request, endedAt }) =>
-          holders.includes(visit.person.pop) && mayServe(source, request) && endedAt + SLACK_MS < startedAt,
+          holders.includes(visit.person.pop) &&
+          sources.every((source) => source.whole.status === 200 && mayServe(source, request)) &&
+          endedAt + SLACK_MS < startedAt,
       )
   );
 }
