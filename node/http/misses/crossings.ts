@@ -78,8 +78,10 @@ export class Crossings {
     if (!losesCookies && (stored || !request.mustRestore)) return this.#reduced(exchange);
 
     const record = this.#records.get(resolved.key16);
-    if (!stored && isUnlocked(record, queueOf(request)) && !isWithheld(record.whyUncacheable))
-      return this.unchanged(exchange);
+    // Without its cookies, the request would be in the anonymous lane. A 404 without a lifetime leaves the lock on.
+    const isUnshareable =
+      isUnlocked(record, queueOf(request)) || isUnlocked(record, '') || record.whyUncacheable === 'freshness';
+    if (!stored && isUnshareable && !isWithheld(record.whyUncacheable)) return this.unchanged(exchange);
     const { marker, isPaused, expected } = await this.#markers.find(exchange);
     // A request loses its parameters once the URL has had a response that could be stored.
     if (!losesCookies)

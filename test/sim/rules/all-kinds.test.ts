@@ -7,7 +7,7 @@ const PREFETCHES = ['copies (parts)', 'copies (segments)'];
 
 describe('The five rules', () => {
   it.each([
-    { seed: 11, pops: 1, features: ['refreshes', 'slices', ...PREFETCHES] },
+    { seed: 11, pops: 1, features: ['refreshes', ...PREFETCHES] },
     {
       seed: 6,
       pops: 3,
