@@ -116,7 +116,7 @@ export function continuedReply(
   replace: (failed: Reply, error: unknown) => Promise<Reply>,
 ): Reply {
   const { body, source, status, file, fields } = first;
-  if (!source.isStored || status !== 200 || file || body.whole) return first;
+  if (!source.isStored || file || body.whole) return first;
   const size = body.size ?? Number.POSITIVE_INFINITY;
 
   async function* read(start = 0, end = size): AsyncGenerator<Piece> {
@@ -138,7 +138,9 @@ export function continuedReply(
     };
     // A client could join a range with others that it has, so equal bytes prove nothing about a range.
     const isStrong =
-      body.size !== undefined && ifRangeMatches(preferredValidator(fields) ?? '', fields, offer.receivedAt);
+      status === 200 &&
+      body.size !== undefined &&
+      ifRangeMatches(preferredValidator(fields) ?? '', fields, offer.receivedAt);
     const isCompared = end - start === size && (source.stored || (source.isCollapsed && !isStrong));
     for await (const piece of new BodyReader(
       offer,

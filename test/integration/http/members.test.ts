@@ -81,6 +81,22 @@ it('does not share a response that varies by an analytics cookie outside key.coo
   expect((await get()).text).toBe('');
 });
 
+it.each([200, 404])(
+  'completes a %i for a client that has shared a response which broke off',
+  async (status) => {
+    let first: ServerResponse | undefined;
+    const { under } = await begin((_, response) => {
+      response.writeHead(status, { 'cache-control': 'max-age=60', 'content-length': 4 }).write('ab');
+      if (first) response.end('cd');
+      first ??= response;
+    });
+    const [leader, follower] = [await fetch(under.url), await fetch(under.url)];
+    first?.destroy();
+    await expect(leader.text()).rejects.toThrow();
+    expect(await follower.text()).toBe('abcd');
+  },
+);
+
 it('does not take must-revalidate for a permission to share the response to a token', async () => {
   const { get } = await begin(({ headers }, response) => {
     response
