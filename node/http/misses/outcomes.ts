@@ -161,7 +161,11 @@ export class Outcomes {
     const isTelling = outcome.kind === 'failed' ? !isOfCache(outcome.error) : outcome.why !== 'partial';
     if (!isTelling || (!leader && fill.isOwnRequest)) return undefined;
     miss.uncollapsed = true;
-    if (outcome.kind === 'uncacheable') return undefined;
+    if (outcome.kind === 'uncacheable') {
+      // That response withdraws the expired one, so a 304 for it would be of no use.
+      if (!isDistress(outcome.response.status)) miss.stale = undefined;
+      return undefined;
+    }
     const stale = this.staleAfter(miss, outcome.error);
     return stale ?? (leader ? failureReply(outcome.error, this.#context.pop, miss.why) : undefined);
   }
