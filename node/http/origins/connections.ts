@@ -18,8 +18,8 @@ import { Http1Pool } from './http1/pool.ts';
 import type { OriginOptions } from './options.ts';
 import { type OriginRequest, type OriginResponse, OWN_NETWORK } from './origin.ts';
 
-/** Maximum number of servers with a connection pool. The oldest pool is closed first. */
-const POOLS_MAX = 256;
+/** Maximum number of servers with a connection pool: two for each of 1,000 sites. The oldest pool is closed first. */
+const POOLS_MAX = 2_048;
 
 type Deps = Pick<World, 'clock' | 'log' | 'metrics'>;
 
