@@ -64,7 +64,7 @@ it('leads from files that cookies cost a second fetch to a trial of stripCookies
   const directory = scratch(onTestFinished);
   const pop = await startDaemon(directory, ['--origin', origin.url]);
   onTestFinished(async () => void (await pop.stop('SIGKILL')));
-  for (const cookie of ['_ga=1', '_ga=2'])
+  for (const cookie of ['theme=1', 'theme=2'])
     for (let file = 0; file < 12; file += 1)
       await http({ url: `${pop.ready.http}/img/${file}.png`, headers: { cookie } });
 
