@@ -35,8 +35,8 @@ export interface Source {
   readonly isStored?: boolean;
   /** Whether the request shared the fetch of another one. Absent if it had no part in a fill. */
   readonly isCollapsed?: boolean;
-  /** Whether it has arrived for this client's personal request. */
-  readonly isOfPass?: boolean;
+  /** Whether it has arrived for a personal request of this client, or of the same person. */
+  readonly isForOnePerson?: boolean;
   /** Whether other clients can reuse the response. */
   readonly isReusable?: boolean;
   readonly stored?: StoredResponse | undefined;

@@ -99,7 +99,7 @@ function offerOf({ deps }: EdgeContext, { status, fields, body, source }: Reply)
     hash: source.stored?.file ? undefined : replica?.content,
     readers() {
       if (replica && !deps.index.isTrusted(replica)) return undefined;
-      return body.isPassed || source.isOfPass || source.stored?.isParticular ? 'client' : 'all';
+      return body.isPassed || source.isForOnePerson || source.stored?.isParticular ? 'client' : 'all';
     },
     read: body.isPassed
       ? forwardOnly(body.read(), length)

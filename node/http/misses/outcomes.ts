@@ -251,7 +251,7 @@ export class Outcomes {
             why,
             originStatus: isFromPeer ? undefined : streaming.originStatus,
             isStored: true,
-            isOfPass: wanted.crossed !== undefined,
+            isForOnePerson: wanted.crossed !== undefined || isParticular(streaming.variant),
             isCollapsed: !leader,
             isReusable,
             rule,

@@ -279,3 +279,18 @@ it('gives a client with a session a file that keepRemoved keeps', async () => {
   origin.handler = (_, response) => void response.writeHead(404).end();
   expect((await get({ cookie: 'session=1' }, '/a.js')).text).toBe('code');
 });
+
+it("does not continue a person's own variant with the bytes for guests", async () => {
+  let first: ServerResponse | undefined;
+  const { under } = await begin(({ headers }, response) => {
+    response.writeHead(200, { 'cache-control': 'max-age=60', etag: '"a"', 'content-length': 8 });
+    if (first) return void response.end(headers['x-key'] ? 'MMMMMMMM' : 'gggggggg');
+    first = response;
+    // Both requests must be there before the head.
+    setTimeout(() => response.write('MMMM'), 200);
+  });
+  const responses = await Promise.all([1, 2].map(() => fetch(under.url, { headers: { 'x-key': 'a' } })));
+  first?.destroy();
+  const texts = await Promise.all(responses.map((response) => response.text().catch(() => 'cut')));
+  expect(texts.sort()).toEqual(['MMMMMMMM', 'cut']);
+});
