@@ -104,6 +104,14 @@ describe('A parent', () => {
     },
   );
 
+  it('that is refused fails no client of a child that has seen an outage', async () => {
+    cluster = await DistantCluster.start({ shield: 'home' });
+    await cluster.warm('a');
+    cluster.running(FAR).edge.core.context.deps.fetchTimes.isFailing = () => true;
+    cluster.origin.faultOf = (pop) => (pop === FAR ? {} : { status: 403 });
+    for (const file of [1, 2, 3]) await waits(`/a/new-${file}~100`, [FAR]);
+  });
+
   it('does not double the load of an origin that fails all PoPs', async () => {
     cluster = await DistantCluster.start({ shield: 'home' });
     await cluster.warm('a');

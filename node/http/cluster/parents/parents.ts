@@ -116,7 +116,7 @@ export class Parents implements ParentFinder {
     if (!streamsFromParents(site)) return { pops, source: origin };
     let doubted: PopId | undefined;
     const doubts = (pop: PopId, status: number) => {
-      doubted = this.#failures.isDoubted(site.id, status) && !isFailing ? pop : undefined;
+      doubted = this.#failures.isDoubted(site.id, status) ? pop : undefined;
       return doubted !== undefined;
     };
     return {
