@@ -168,8 +168,10 @@ describe.skipIf(process.platform !== 'linux')('A daemon with two HTTP threads', 
 
     await store('/film.bin');
     const old = await second.request({ method: 'GET', path: '/film.bin' });
+    const begun = film;
     [version, film] = [2, Buffer.alloc(film.length)];
     await daemon.rpc('purge', { url: `${url}/film.bin` });
-    await expect(old.body.arrayBuffer()).rejects.toThrow();
+    expect(Buffer.from(await old.body.arrayBuffer()).equals(begun)).toBe(true);
+    expect((await bodyAt('/film.bin')).equals(film)).toBe(true);
   });
 });
