@@ -297,7 +297,10 @@ export class Outcomes {
     // The tags of the response were unknown when this request joined, perhaps after a purge of one.
     const isPurged =
       fill.ticket.ordinal < ordinal && this.#context.deps.index.purgedSince(fill.ticket, fill.tags);
-    if (isPurged || !streaming.body.joinable || now - streaming.bornAt >= streaming.lifetimeMs) {
+    const isExpired = now - streaming.bornAt >= streaming.lifetimeMs;
+    // If a response has expired on its way, so will the next. Its waiters would be served one after the other.
+    miss.uncollapsed ||= isExpired && !late;
+    if (isPurged || !streaming.body.joinable || isExpired) {
       this.#fills.withdraw(fill);
       return false;
     }

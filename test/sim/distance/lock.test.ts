@@ -79,6 +79,12 @@ describe('A crowd at one PoP', () => {
     expect(cluster.origin.requests).toBe(requests);
   });
 
+  it('goes at once if the response has expired on its way', async () => {
+    cluster = await DistantCluster.start({ shield: 'off' });
+    Object.assign(cluster.origin, { cacheControl: 'max-age=1', state: 'slow' });
+    expect((await waits('/a~100', crowdAt(NEAR))).at(-1)).toBeLessThan(7_000);
+  });
+
   it('does not inherit the failure of its first request', async () => {
     cluster = await DistantCluster.start({ shield: 'off' });
     cluster.origin.faultOf = () => (cluster.origin.requests === 1 ? { status: 503 } : {});
