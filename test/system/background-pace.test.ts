@@ -1,6 +1,8 @@
 import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../node/admin/rpc/methods/methods.ts';
@@ -40,4 +42,51 @@ it('an origin that answers a refresh with Retry-After gets only the requests of 
   // A client takes the waiting request of the preload along.
   expect([await statusOf('/listed'), background]).toEqual([200, ['/page', '/listed']]);
   expect(await pop.stop()).toBe(0);
+});
+
+it('stale-while-revalidate and rehearsals obey Retry-After, and one client cannot pause the rehearsal', async () => {
+  const seen: string[] = [];
+  let isLimited = false;
+  const origin = createServer(({ url = '' }, response) => {
+    seen.push(url);
+    if (isLimited) response.writeHead(429, { 'retry-after': '300' }).end();
+    else
+      response
+        .writeHead(200, { 'cache-control': 'max-age=1, stale-while-revalidate=600', age: '2' })
+        .end(url);
+  });
+  await once(origin.listen(0, '127.0.0.1'), 'listening');
+  const url = `http://127.0.0.1:${(origin.address() as AddressInfo).port}`;
+  const file = join(scratch(onTestFinished), 'presage.toml');
+  const write = (at: string) =>
+    writeFileSync(file, `[[sites]]\nid = "www"\nhosts = ["www.test"]\norigin = "${at}"`);
+  write(url);
+  const pop = await startDaemon(scratch(onTestFinished), ['--config', file]);
+  onTestFinished(async () => {
+    await pop.stop('SIGKILL');
+    origin.close().closeAllConnections();
+  });
+  const statusOf = async (path: string, headers = {}) =>
+    (await http({ url: `${pop.ready.http}${path}`, headers: { host: 'www.test', ...headers } })).status;
+  const rejected = async () =>
+    (await pop.rpc<Result<'status'>>('status')).limits.find(({ name }) => name === 'origin.background')
+      ?.rejected ?? 0;
+
+  for (const path of ['/a', '/b', '/c']) await statusOf(path);
+  isLimited = true;
+  await until(
+    'a revalidation is dropped',
+    async () => (await statusOf('/a')) === 200 && (await rejected()) > 0,
+  );
+  const before = await rejected();
+  expect([await statusOf('/b'), await statusOf('/c', { cookie: 'session=1' })]).toEqual([200, 200]);
+  await until('both are dropped', async () => (await rejected()) >= before + 2);
+  expect(seen.splice(0)).toEqual(['/a', '/b', '/c', '/a']);
+
+  write(`${url}/v2`);
+  const rehearse = () => presage(['apply', file, '--dry-run', '--data-dir', pop.dataDir]);
+  await rehearse();
+  expect(seen.splice(0)).not.toEqual([]);
+  expect((await rehearse()).out).toContain('503 (ORIGIN_BUSY)');
+  expect(seen).toEqual([]);
 });

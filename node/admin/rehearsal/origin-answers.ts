@@ -7,6 +7,7 @@ import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { backgroundRequest, commonFields } from '../../http/fills/requests.ts';
 import { Cancellation } from '../../http/messages/cancellation.ts';
 import { attemptAt, routed } from '../../http/origins/attempt.ts';
+import { type BackgroundQueues, retryAfterMsOf } from '../../http/origins/background.ts';
 import type { OriginClient, OriginRequest } from '../../http/origins/origin.ts';
 import { underRules } from '../../http/proxy/origin-request.ts';
 import { clientHeadersOf, unpackHeaders } from '../../http/semantics/client-headers.ts';
@@ -22,7 +23,7 @@ export const RESPONSE_MS = 3_000;
 const BODY_BYTES = 256 * 1024;
 
 export interface Answer {
-  /** 502 or 504 if there is no response. `error` then has the reason. */
+  /** 502, 503 or 504 if there is no response. `error` then has the reason. */
   readonly status: number;
   readonly error?: string;
   readonly headers: Fields;
@@ -81,14 +82,16 @@ export class OriginAnswers {
   /** Number of requests so far. */
   sent = 0;
   readonly #origin: OriginClient | undefined;
+  readonly #background: BackgroundQueues;
   readonly #clock: Clock;
   readonly #requestsMax: number;
   readonly #deadline: number;
   readonly #known = new Map<string, Promise<Answer | undefined>>();
 
   /** Without a client, there are no answers. */
-  constructor(origin: OriginClient | undefined, clock: Clock, sites = 0) {
+  constructor(origin: OriginClient | undefined, background: BackgroundQueues, clock: Clock, sites = 0) {
     this.#origin = origin;
+    this.#background = background;
     this.#clock = clock;
     this.#requestsMax = Math.max(REQUESTS_MAX, sites * PER_SITE.requests);
     this.#deadline = clock.monotonic() + BEGIN_MS + sites * PER_SITE.ms;
@@ -102,25 +105,48 @@ export class OriginAnswers {
     return answer;
   }
 
+  /** An origin that has asked for a pause counts as unavailable, so that it never passes for a working one. */
   async #ask(request: OriginRequest): Promise<Answer | undefined> {
-    const startedAt = this.#clock.monotonic();
-    if (!this.#origin || this.sent >= this.#requestsMax || startedAt > this.#deadline) return undefined;
+    const origin = this.#origin;
+    const leftMs = this.#deadline - this.#clock.monotonic();
+    if (!origin || this.sent >= this.#requestsMax || leftMs < 0) return undefined;
     this.sent += 1;
     const signal = new Cancellation();
-    const failure = (error: string) => ({
-      status: error === 'ORIGIN_TIMEOUT' ? 504 : 502,
-      error,
-      headers: [],
-      text: '',
-    });
-    const reading = read(this.#origin, { ...request, signal }).catch((error: unknown) =>
-      failure(codeOf(error)),
-    );
+    const cancel = this.#clock.after(leftMs, () => signal.abort(new PresageError('CANCELLED')));
+    const headOf = (answer: Answer) => {
+      const head = { ...answer, receivedAt: this.#clock.now() };
+      // Any other error may be the fault of the draft, which must not stop the requests of the running site.
+      return head.status < 400 || head.status === 429 || retryAfterMsOf(head) > 0 ? head : undefined;
+    };
+    try {
+      const queue = this.#background.ofServers(routed(request).origins);
+      return await queue.run({ priority: 'check', signal }, () => this.#send(origin, request), headOf);
+    } catch (error) {
+      this.sent -= 1;
+      return codeOf(error) === 'ORIGIN_BUSY'
+        ? { ...failure('ORIGIN_BUSY'), status: 503, tookMs: 0 }
+        : undefined;
+    } finally {
+      cancel();
+    }
+  }
+
+  async #send(origin: OriginClient, request: OriginRequest): Promise<Answer> {
+    const startedAt = this.#clock.monotonic();
+    const signal = new Cancellation();
+    const reading = read(origin, { ...request, signal }).catch((error: unknown) => failure(codeOf(error)));
     const answer = await atMost(this.#clock, RESPONSE_MS, reading);
     if (!answer) signal.abort(new PresageError('CANCELLED'));
     return { ...(answer ?? failure('ORIGIN_TIMEOUT')), tookMs: this.#clock.monotonic() - startedAt };
   }
 }
+
+const failure = (error: string): Omit<Answer, 'tookMs'> => ({
+  status: error === 'ORIGIN_TIMEOUT' ? 504 : 502,
+  error,
+  headers: [],
+  text: '',
+});
 
 async function read(origin: OriginClient, request: OriginRequest): Promise<Omit<Answer, 'tookMs'>> {
   const { status, headers, length, body } = await origin.fetch(request);

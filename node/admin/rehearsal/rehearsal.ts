@@ -127,7 +127,7 @@ class Run {
       if (clock.monotonic() > deadline) this.#doubts.add('too many sites have changed to rehearse them all');
       else comparisons.push(await this.#playSite(new SiteChange(old, next), recent.get(old) ?? [], stored));
     }
-    const answers = new OriginAnswers(origin, clock, comparisons.length);
+    const answers = new OriginAnswers(origin, edge.core.context.background, clock, comparisons.length);
     await this.#ask(comparisons, answers);
     const findings = inTurns([...this.#findings.values()]);
     const unlisted =

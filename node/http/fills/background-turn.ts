@@ -1,11 +1,11 @@
-import type { Turn } from '../origins/background.ts';
+import { BORROWED, type Turn } from '../origins/background.ts';
 import type { FillRequest } from './fill.ts';
 import { isOwnRequest } from './fill-request.ts';
 import { PURPOSES } from './purposes.ts';
 
-/** Returns how a fill waits for its origin, or `undefined` if it is for a client. */
+/** Returns how a fill waits for its origin, or `undefined` if a client waits for it. */
 export function turnOf(request: FillRequest): Turn | undefined {
-  if (!isOwnRequest(request)) return undefined;
+  if (!isOwnRequest(request)) return request.purpose === 'revalidation' ? BORROWED : undefined;
   const { purpose, replication, headers } = request;
   if (purpose === 'audit') return { priority: 'check', isPatient: true };
   // A client of that peer waits for the slice.

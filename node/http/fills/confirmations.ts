@@ -31,6 +31,7 @@ import { detached, repeatedRequest } from './requests.ts';
 // - An unconfirmed response reaches no client and no peer, not even while the origin fails.
 // - No old header is kept. The body is kept, unless the origin answers differently.
 // - Responses that no client requests cost the origin nothing, and a large file costs only its start.
+// - A client waits, so the request is not queued. While background requests pause, the client's own goes instead.
 
 /** Maximum time that clients wait for a confirmation, real ms. Their own requests then go to the origin. */
 const TIMEOUT_MS = 10_000;
@@ -62,6 +63,7 @@ export class Confirmations {
     const outgoing =
       isFresh &&
       isComparable(stored) &&
+      this.#context.background.of(exchange.resolved).pausedMs === 0 &&
       repeatedRequest(this.#context, exchange.resolved.site, {
         key,
         key16,
@@ -130,6 +132,7 @@ export class Confirmations {
         network: requester.network,
         signal,
       });
+      this.#context.background.of(resolved).observe(response);
       if (isDistress(response.status)) throw new PresageError('ORIGIN_UNREACHABLE');
       return (await this.#isSame(stored, response)) ? this.#headersOf(outgoing, stored, response) : undefined;
     } finally {

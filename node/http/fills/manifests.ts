@@ -135,8 +135,7 @@ export class Manifests {
     const outgoing = this.#resolved.get(manifest);
     this.#resolved.delete(manifest);
     // The origin client counts failures, and the next client tries again.
-    if (outgoing)
-      this.#fills.complete(fillFor('resolution', outgoing, { skipsPeers: true })).catch(() => undefined);
+    if (outgoing) this.#fills.complete(fillFor('revalidation', outgoing)).catch(() => undefined);
   }
 }
 

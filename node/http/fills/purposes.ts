@@ -35,7 +35,7 @@ export const PURPOSES = {
   growth: row('never', 200, 'head', 'restart'),
   /** A manifest is wanted only if a PoP has it, as for a client that resolves a tag with HEAD. */
   resolution: row('if-faster', 200, 'by-size', 'join'),
-  /** A client has got a stale response. */
+  /** A client has got a stale response, or the answer to its HEAD for a tag, and does not wait. */
   revalidation: row('never', 'any', 'by-size', 'join'),
   /** The response to a request that was passed on is already arriving, and may be stored. */
   passed: row('never', 'any', 'whole', 'restart'),

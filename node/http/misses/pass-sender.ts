@@ -21,6 +21,7 @@ import { isRevalidable } from '../fills/revalidations.ts';
 import { validated } from '../fills/stripped-responses.ts';
 import { withdrawExpired } from '../fills/withdrawals.ts';
 import { Cancellation } from '../messages/cancellation.ts';
+import { BORROWED } from '../origins/background.ts';
 import { discard } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import type { CachePolicy, NotStored } from '../semantics/cache-policy.ts';
@@ -49,6 +50,8 @@ export interface Pass {
   readonly isSolitary: boolean;
   /** Releases the requests that wait. Only the first call counts. */
   leave(left: Left): void;
+  /** Of a revalidation in the background. Aborts when a client begins to wait for it. */
+  readonly unawaited?: Cancellation | undefined;
   /** Set while a marker waits for the end of the body. */
   isMarking?: boolean;
 }
@@ -75,7 +78,7 @@ export class PassSender {
     const { miss, sent } = pass;
     const { fills, outcomes } = this.#parts;
     const { request, resolved, permit, interim } = miss.exchange;
-    const { stalePolicy, deps, pop } = this.#context;
+    const { stalePolicy, deps, pop, background } = this.#context;
     const stored = miss.stale?.stored;
     const isDispensable = stalePolicy.allows(stored, request.lines);
     if (isDispensable && fills.pauses.has(resolved.key16)) return outcomes.staleAfter(miss, 429);
@@ -94,16 +97,20 @@ export class PassSender {
     const cancel = () => signal.abort(ABANDONED);
     permit.signal.addEventListener('abort', cancel);
     try {
-      let fetched = await fetchDirectly(this.#context, sent, isNarrowed ? narrowingOf(request) : validators, {
-        ticket: ticketFor(this.#context, resolved),
-        stored,
-        method: 'GET',
-        fills: sent.needsForwardAuth ? undefined : 'resource',
-        isPassed: true,
-        isDispensable,
-        signal,
-        interim,
-      });
+      const send = () =>
+        fetchDirectly(this.#context, sent, isNarrowed ? narrowingOf(request) : validators, {
+          ticket: ticketFor(this.#context, resolved),
+          stored,
+          method: 'GET',
+          fills: sent.needsForwardAuth ? undefined : 'resource',
+          isPassed: true,
+          isDispensable,
+          signal,
+          interim,
+        });
+      let fetched = await (miss.isBackground
+        ? background.of(resolved).run({ ...BORROWED, unawaited: pass.unawaited }, send, (one) => one.response)
+        : send());
       permit.signal.removeEventListener('abort', cancel);
       const { response } = fetched;
       fills.pauses.observe(resolved, sent.lines, response);

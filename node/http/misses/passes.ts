@@ -11,6 +11,7 @@ import { hedged } from '../fills/hedged-pull.ts';
 import { Lock } from '../fills/lock.ts';
 import { sharedRequest } from '../fills/requests.ts';
 import { growingSizeOf, isPassed, isUnlocked } from '../fills/url-records.ts';
+import { Cancellation } from '../messages/cancellation.ts';
 import { queueOf } from './crossings.ts';
 import type { Miss } from './outcomes.ts';
 import { type Left, type Pass, type PassParts, PassSender } from './pass-sender.ts';
@@ -27,7 +28,7 @@ export class Passes {
   readonly #context: EdgeContext;
   readonly #parts: PassParts;
   readonly #sender: PassSender;
-  readonly #locks = new BriefMap<string, Lock<Left>>();
+  readonly #locks = new BriefMap<string, { readonly lock: Lock<Left> } & Pick<Pass, 'unawaited'>>();
 
   constructor(context: EdgeContext, parts: PassParts) {
     this.#context = context;
@@ -53,9 +54,10 @@ export class Passes {
     const named = { resolved, lines: request.lines, stored: miss.stale?.stored };
     const name = `${fills.nameOf(named)} ${queue} ${request.sessionCookies}`;
     const fill = miss.lacksSlices ? undefined : fills.find(named);
-    const lock = this.#locks.get(name);
-    if (!fill && !lock) return this.#pass({ miss, sent, queue, isSolitary, leave: this.#take(name) });
+    const { lock, unawaited } = this.#locks.get(name) ?? {};
+    if (!fill && !lock) return this.#pass({ miss, sent, queue, isSolitary, ...this.#take(name, miss) });
     if (miss.isBackground) return undefined;
+    unawaited?.abort(ABANDONED);
     const left = fill ?? (lock && (await this.#wait(miss, lock)));
     miss.uncollapsed = left === undefined || left === 'nothing';
     if (typeof left !== 'object') return undefined;
@@ -74,14 +76,16 @@ export class Passes {
   }
 
   /** Takes the lock of a name, and returns the function that releases it. */
-  #take(name: string): Pass['leave'] {
+  #take(name: string, { isBackground }: Miss): Pick<Pass, 'leave' | 'unawaited'> {
     const lock = new Lock<Left>(this.#context.deps.clock, this.#context.options.collapseTimeoutMs);
     void lock.take();
-    this.#locks.set(name, lock);
-    return (left) => {
+    const unawaited = isBackground ? new Cancellation() : undefined;
+    this.#locks.set(name, { lock, unawaited });
+    const leave = (left: Left) => {
       if (!lock.isReleased) this.#locks.delete(name);
       lock.release(left);
     };
+    return { leave, unawaited };
   }
 
   #wait<Result>(miss: Miss, lock: Lock<Result>): Promise<Result | undefined> {

@@ -19,6 +19,8 @@ import type { OriginRequest, OriginResponse } from './origin.ts';
 //
 // - A request leaves the queue at once when a client joins its fill.
 // - Only responses to background requests cause a pause, because a client's 429 may concern that client alone.
+// - So may the 429 of a *borrowed* request, which has the headers of a client that got a stale response. It pauses only
+//   borrowed requests. Otherwise one client could stop all checks, by exceeding its own limit at the origin.
 // - In a long pause, a request fails with `ORIGIN_BUSY` unless it is *patient*. Most would come too late, and their
 //   senders would meanwhile do nothing for other origins.
 // - The senders limit how many requests they have, and the bandwidth of their bodies.
@@ -27,16 +29,22 @@ import type { OriginRequest, OriginResponse } from './origin.ts';
 const PRIORITIES = ['check', 'soon', 'bulk'] as const;
 /** Longest pause that every request waits for, ms. */
 const SHORT_PAUSE_MS = 2_000;
+/** Length of the queue from which borrowed requests fail, because clients decide how many there are. */
+const WAITING_MAX = 1_024;
 const ORIGINS_MAX = 16_384;
 
 /** How a request waits. */
 export interface Turn {
   readonly priority: (typeof PRIORITIES)[number];
   readonly isPatient?: boolean;
+  readonly isBorrowed?: boolean;
   readonly signal?: Signal | undefined;
   /** Aborts when a client needs the response. */
   readonly unawaited?: Signal | undefined;
 }
+
+/** The turn of a revalidation whose client has already got the stale response. */
+export const BORROWED: Turn = { priority: 'soon', isBorrowed: true };
 
 interface Target {
   readonly site: OriginRequest['site'];
@@ -78,12 +86,14 @@ export class BackgroundQueues {
 
 interface Waiting {
   readonly isPatient: boolean;
+  readonly isBorrowed: boolean;
   /** Leaves the queue, to be sent or with an error. */
   leave(error?: unknown): void;
 }
 
 export class OriginQueue {
   readonly pace = new OriginPace();
+  readonly #borrowedPace = new OriginPace();
   readonly #clock: Clock;
   readonly #limit: Limit;
   readonly #lines = { check: new Set<Waiting>(), soon: new Set<Waiting>(), bulk: new Set<Waiting>() };
@@ -105,14 +115,15 @@ export class OriginQueue {
     return this.run(turn, send, (response) => response);
   }
 
-  /** Like `fetch`, for a result that contains the response. */
-  async run<T>(turn: Turn, send: () => Promise<T>, headOf: (result: T) => Head): Promise<T> {
+  /** Like `fetch`, for a result that contains the response. Without a head, the result leaves the pace as it is. */
+  async run<T>(turn: Turn, send: () => Promise<T>, headOf: (result: T) => Head | undefined): Promise<T> {
     turn.signal?.throwIfAborted();
     if (turn.unawaited?.aborted) this.#active += 1;
     else await this.#wait(turn);
     try {
       const result = await send();
-      this.observe(headOf(result));
+      const head = headOf(result);
+      if (head) this.observe(head, turn.isBorrowed);
       return result;
     } finally {
       this.#active -= 1;
@@ -121,8 +132,11 @@ export class OriginQueue {
   }
 
   /** Records the response to a background request, which may also have come through a parent. */
-  observe(head: Head): void {
-    this.pace.responded(head.status, retryAfterMsOf(head), this.#clock.monotonic());
+  observe(head: Head, isBorrowed = false): void {
+    const response = [head.status, retryAfterMsOf(head), this.#clock.monotonic()] as const;
+    const isOfClient = isBorrowed && head.status >= 400 && head.status < 500;
+    if (isBorrowed && head.status < 500) this.#borrowedPace.responded(...response);
+    if (!isOfClient) this.pace.responded(...response);
   }
 
   close(): void {
@@ -130,12 +144,17 @@ export class OriginQueue {
     this.#advance();
   }
 
-  #wait({ priority, isPatient = false, signal, unawaited }: Turn): Promise<void> {
+  #wait({ priority, isPatient = false, isBorrowed = false, signal, unawaited }: Turn): Promise<void> {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     const line = this.#lines[priority];
+    if (isBorrowed && line.size >= WAITING_MAX) {
+      this.#limit.reject();
+      throw new PresageError('ORIGIN_BUSY');
+    }
     const [start, cancel] = [() => waiting.leave(), () => waiting.leave(signal?.reason)];
     const waiting: Waiting = {
       isPatient,
+      isBorrowed,
       leave: (error) => {
         line.delete(waiting);
         signal?.removeEventListener('abort', cancel);
@@ -155,11 +174,13 @@ export class OriginQueue {
 
   #advance(): void {
     const { pausedMs } = this;
+    const borrowedMs = Math.ceil(this.#borrowedPace.resumesAt - this.#clock.monotonic());
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;
     for (const priority of PRIORITIES)
-      for (const { isPatient, leave } of this.#lines[priority]) {
+      for (const { isPatient, isBorrowed, leave } of this.#lines[priority]) {
         if (this.#isClosed) leave(new PresageError('CANCELLED'));
+        else if (isBorrowed && borrowedMs > 0) leave(this.#refusal(borrowedMs));
         else if (pausedMs > SHORT_PAUSE_MS && !isPatient) leave(this.#refusal(pausedMs));
         else if (pausedMs > 0) this.#cancelTimer ??= this.#clock.after(pausedMs, () => this.#advance());
         else if (this.#active < this.pace.concurrency) leave();
