@@ -63,6 +63,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   restart: () => import('./restart.ts'),
   provenance: () => import('./provenance.ts'),
   race: () => import('./race/race.ts'),
+  'race browser': () => import('./race/browser/browser.ts'),
   refresh: () => import('./refresh.ts'),
   size: () => import('./size/size.ts'),
   slices: () => import('./slices/slices.ts'),
@@ -72,7 +73,8 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   store: () => import('./store.ts'),
 };
 
-const benchName = process.argv.slice(2).find((word) => !word.startsWith('-')) ?? '';
+const [first = '', second] = process.argv.slice(2).filter((word) => !word.startsWith('-'));
+const benchName = `${first} ${second}` in BENCHES ? `${first} ${second}` : first;
 const load = BENCHES[benchName];
 if (!load) {
   process.stderr.write(
@@ -95,7 +97,7 @@ if (help) {
   process.stdout.write(`usage: ${[USAGE, ...lines].join('\n')}\n`);
   process.exit(0);
 }
-const result = await run({ json, cases: positionals.slice(1), flags });
+const result = await run({ json, cases: positionals.slice(benchName.split(' ').length), flags });
 if (json) process.stdout.write(`${JSON.stringify(result)}\n`);
 // Without its peer, a run has no ratio.
 else if (!Number.isNaN(result.ratio)) {

@@ -1,4 +1,4 @@
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -40,6 +40,10 @@ export async function runIsolated<Task extends object, Result>(
 
 export const runPlan = (plan: Plan, signal?: AbortSignal): Promise<Outcome> =>
   runIsolated(join(import.meta.dirname, 'track.ts'), plan, signal);
+
+/** Stores are in memory, so that the contenders do not wait for each other's writes to one disk. */
+export const SCRATCH = '/dev/shm';
+export const mountScratch = (): void => void execFileSync('mount', ['-t', 'tmpfs', 'race', SCRATCH]);
 
 /** The other end of `runIsolated`. */
 export async function serveIsolated<Task, Result>(work: (task: Task) => Promise<Result>): Promise<void> {

@@ -17,7 +17,8 @@ const NASA = 'nasa-http-1995-08-01.tsv';
 
 export const USAGE = `npm run bench -- race [LOAD…] [OPTION…]
 Races five PoPs of Presage against nginx and nginx with a shield, across real distances. Needs root on Linux.
-LOAD is one of ${Object.keys(COURSES).join(', ')}. Default: all, in 20 minutes per run.`;
+LOAD is one of ${Object.keys(COURSES).join(', ')}. Default: all, in 20 minutes per run.
+The load browser, in which Chromium opens real sites, has options of its own: race browser --help.`;
 
 export const FLAGS = {
   runs: 'Runs of each load, with the seeds 1, 2 and so on. Default: 1.',

@@ -27,7 +27,7 @@ const isDisturbed = ({ conditions }: Run): boolean =>
 export const ratioOf = ({ presage, nginx, shield }: Run, time: 'mean' | 'p99'): number =>
   presage[time] / Math.min(nginx[time], shield[time]);
 
-function markdown(titles: readonly string[], rows: readonly (readonly string[])[]): string {
+export function markdown(titles: readonly string[], rows: readonly (readonly string[])[]): string {
   return [titles, titles.map(() => '---'), ...rows].map((row) => `| ${row.join(' | ')} |\n`).join('');
 }
 

@@ -1,5 +1,4 @@
 // The first process of the namespaces that `runPlan` creates. It is the router, the origin and all clients.
-import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { setPriority } from 'node:os';
 import { join } from 'node:path';
@@ -9,16 +8,13 @@ import { Clients } from './client.ts';
 import type { Server } from './contenders/contender.ts';
 import { startNginx } from './contenders/nginx.ts';
 import { startPresage } from './contenders/presage.ts';
-import { serveIsolated } from './isolation.ts';
+import { mountScratch, SCRATCH, serveIsolated } from './isolation.ts';
 import { bodyOf, type Request } from './loads/load.ts';
 import { Network } from './network/network.ts';
 import { addressOf, type ContenderName, portOf } from './network/ports.ts';
 import { type Fetch, startOrigin } from './origin.ts';
 import type { Lane, Outcome, Plan, Sample } from './plan.ts';
 import { ALL_POPS } from './worlds.ts';
-
-/** Stores are in memory, so that the contenders do not wait for each other's writes to one disk. */
-const SCRATCH = '/dev/shm';
 
 interface Contender {
   readonly name: ContenderName;
@@ -122,7 +118,7 @@ async function keepDetails(out: string, { name, servers }: Contender): Promise<v
 }
 
 async function race(plan: Plan): Promise<Outcome> {
-  execFileSync('mount', ['-t', 'tmpfs', 'race', SCRATCH]);
+  mountScratch();
   const network = new Network(plan.world);
   await network.ready;
   const contenders = await Promise.all(

@@ -17,6 +17,8 @@ export interface World {
   readonly pops: readonly string[];
   readonly between: readonly (readonly number[])[];
   readonly origin: readonly number[];
+  /** What the link of a client adds to each round trip. */
+  readonly lastMileMs?: number;
   /** Rate that all paths from the origin share. */
   readonly uplinkMbit?: number | undefined;
   /** The same for each PoP. */
@@ -52,8 +54,8 @@ export const WORLDS = {
 
 /** Returns the round trip between two sites, ms. */
 export function roundTripOf(world: World, from: number, to: number): number {
-  const { between, origin } = world;
-  if (Math.max(from, to) >= CLIENTS) return LAST_MILE_MS + roundTripOf(world, from % CLIENTS, to % CLIENTS);
+  const { between, origin, lastMileMs = LAST_MILE_MS } = world;
+  if (Math.max(from, to) >= CLIENTS) return lastMileMs + roundTripOf(world, from % CLIENTS, to % CLIENTS);
   if (from === ORIGIN || to === ORIGIN) return origin[Math.min(from, to)] ?? 0;
   return between[from]?.[to] ?? 0;
 }

@@ -1,12 +1,10 @@
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { text } from 'node:stream/consumers';
 import type { Result } from '../../../../node/admin/rpc/methods/methods.ts';
 import { awaitReady, type Daemon, http, until } from '../../../e2e/daemon.ts';
-import { isMeshed, mapOf, PRESAGE } from '../../race/contenders/presage.ts';
+import { isMeshed, mapOf, outputOf, PRESAGE } from '../../race/contenders/presage.ts';
 import { addressOf } from '../../race/network/ports.ts';
 import { ALL_POPS, ORIGIN } from '../../race/worlds.ts';
 import { fillPresage } from '../../size/prefill.ts';
@@ -19,8 +17,6 @@ import { type Cdn, type Stage, storePattern } from './cdn.ts';
 const PRESETS: Record<Site, string> = { www: 'static', video: 'vod', live: 'hls' };
 /** Filling the stores needs the secret of the site. */
 const SECRET = randomBytes(32);
-/** Exit code of `apply` if the change is in effect, but a PoP is down. */
-const UNACKNOWLEDGED = 5;
 
 /** GeoIP does not know these addresses, so the charter has the same map as gdnsd. */
 const charterOf = (hasForecasts: boolean, further: string, rule: string): string =>
@@ -47,17 +43,7 @@ export async function startPresage({ contender, site: further, network, director
     network.at(site, () =>
       spawn(process.execPath, [PRESAGE, ...words], { cwd: directory, stdio: ['ignore', 'pipe', 'pipe'] }),
     );
-  const command = async (site: number, ...words: string[]) => {
-    const child = launch(site, words);
-    const [out, err, [code]] = await Promise.all([
-      text(child.stdout),
-      text(child.stderr),
-      once(child, 'exit'),
-    ]);
-    if (code !== 0 && code !== UNACKNOWLEDGED)
-      throw new Error(`presage ${words[0]}: exit code ${code}\n${out}${err}`);
-    return out.trim();
-  };
+  const command = (site: number, ...words: string[]) => outputOf(launch(site, words));
   const apply = (rule: string, ...flags: string[]) => {
     writeFileSync(join(directory, 'operator/charter.toml'), charterOf(hasForecasts, further, rule));
     return command(ORIGIN, 'apply', 'operator/charter.toml', ...flags);

@@ -1,5 +1,8 @@
-import { spawn } from 'node:child_process';
+import { type ChildProcessByStdio, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { join, resolve } from 'node:path';
+import type { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import { createCharter, createFounders, createOperator, createPop } from '../../../../node/cluster/issue.ts';
 import { awaitReady, type Daemon, http, until } from '../../../e2e/daemon.ts';
 import { clientNetwork, HOST } from '../loads/load.ts';
@@ -11,6 +14,8 @@ import type { Server, Stage } from './contender.ts';
 export const PRESAGE = resolve(import.meta.dirname, '../../../../node/presage.ts');
 /** Round trip within a region, for the charter, ms. */
 const LOCAL_MS = 5;
+/** Exit code of a command whose change is in effect, but has not reached every PoP. */
+const UNACKNOWLEDGED = 5;
 const CALLS = /^presage_peer_calls_total\{protocol="([^"]+)",side="called".*\} (\d+)$/gm;
 
 const endpointOf = (site: number, service: Service) => `${addressOf(site)}:${portOf('presage', service)}`;
@@ -110,7 +115,15 @@ export async function startPresage({ plan, network, directory }: Stage): Promise
   }));
 }
 
-export async function isMeshed(daemon: Daemon): Promise<boolean> {
+/** Waits for the end of a command of Presage, and returns what it has printed. */
+export async function outputOf(child: ChildProcessByStdio<null, Readable, Readable>): Promise<string> {
+  const [out, err, [code]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'exit')]);
+  if (code !== 0 && code !== UNACKNOWLEDGED)
+    throw new Error(`presage ${child.spawnargs[2]}: exit code ${code}\n${out}${err}`);
+  return out.trim();
+}
+
+export async function isMeshed(daemon: Daemon, pops = POPS): Promise<boolean> {
   const { peers } = await daemon.rpc<{ peers: { connected: number } }>('status');
-  return peers.connected === POPS - 1;
+  return peers.connected === pops - 1;
 }

@@ -5,7 +5,7 @@ import { workerData } from 'node:worker_threads';
 import koffi from 'koffi';
 import { BYTES_PER_MS, CLIENTS, ORIGIN, POPS, roundTripOf, type World } from '../worlds.ts';
 import { IP_AT, survivors, TCP_AT } from './loss.ts';
-import { CONTENDERS, FIRST_PORT, PORTS, SERVICES } from './ports.ts';
+import { CONTENDERS_MAX, FIRST_PORT, PORTS, SERVICES } from './ports.ts';
 
 /** Shared counters. The first three have an entry for each port from `FIRST_PORT` on. */
 export interface Counters {
@@ -49,7 +49,7 @@ const buffer = Buffer.alloc(IP_AT + 65_536);
 const ip = buffer.subarray(IP_AT);
 const tcp = ip.subarray(IP_BYTES);
 const links = Array.from(
-  { length: CONTENDERS.length * SITES * SITES },
+  { length: CONTENDERS_MAX * SITES * SITES },
   (_, index): Link => ({
     delayMs: roundTripOf(world, Math.floor(index / SITES) % SITES, index % SITES) / 2,
     queue: [],
@@ -58,7 +58,7 @@ const links = Array.from(
 );
 const busyLinks = new Set<Link>();
 /** Like `Link.freeAt`, for the uplink of each contender's sites. */
-const uplinks = new Float64Array(CONTENDERS.length * SITES);
+const uplinks = new Float64Array(CONTENDERS_MAX * SITES);
 /** Connections on which the client sent the last data. */
 const asking = new Set<number>();
 

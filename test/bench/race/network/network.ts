@@ -33,11 +33,11 @@ export interface Traffic {
 
 const sharedArray = (length: number) => new Float64Array(new SharedArrayBuffer(8 * length));
 
-function ip(...commands: string[]): void {
+export function ip(...commands: string[]): void {
   execFileSync('ip', ['-batch', '-'], { input: commands.join('\n') });
 }
 
-function sysctl(name: string, value: string | number): void {
+export function sysctl(name: string, value: string | number): void {
   writeFileSync(`/proc/sys/net/ipv4/${name}`, `${value}`);
 }
 
@@ -82,6 +82,7 @@ function createSite(site: number): Namespace {
  */
 export class Network {
   readonly #sites: readonly Namespace[];
+  readonly #router = openSync('/proc/thread-self/ns/net', 'r');
   readonly #counters: Counters = {
     bytes: sharedArray(PORTS),
     connections: sharedArray(PORTS),
@@ -115,6 +116,12 @@ export class Network {
     ip('route add local 10.128.0.0/9 dev lo');
   }
 
+  /** Limits the rate at which all clients together receive. Like a home router, the link queues packets for 100 ms. */
+  limitClients(mbit: number): void {
+    const command = `tc qdisc replace dev site${CLIENTS} root tbf rate ${mbit}mbit burst 6k latency 100ms`;
+    execFileSync('nsenter', [`--net=/proc/${process.pid}/fd/${this.#router}`, ...command.split(' ')]);
+  }
+
   /** Takes a site off the network, so that it does not even refuse connections. */
   unplug(site: number): void {
     this.at(site, () => ip('route replace blackhole 10.0.0.0/8'));
@@ -129,7 +136,7 @@ export class Network {
     for (const counter of Object.values(this.#counters)) counter.fill(0);
   }
 
-  traffic(contender: ContenderName, service: Service): Traffic {
+  traffic(contender: ContenderName | number, service: Service): Traffic {
     const index = portOf(contender, service) - FIRST_PORT;
     const { bytes, connections, exchanges } = this.#counters;
     return { bytes: bytes[index]!, connections: connections[index]!, exchanges: exchanges[index]! };

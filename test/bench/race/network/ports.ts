@@ -6,10 +6,14 @@ export type Service = (typeof SERVICES)[number];
 
 /** Each service of each contender has a port of its own, by which the delay line attributes packets. */
 export const FIRST_PORT = 20_000;
-export const PORTS = CONTENDERS.length * SERVICES.length;
+export const CONTENDERS_MAX = 12;
+export const PORTS = CONTENDERS_MAX * SERVICES.length;
 
-export const portOf = (contender: ContenderName, service: Service): number =>
-  FIRST_PORT + SERVICES.length * CONTENDERS.indexOf(contender) + SERVICES.indexOf(service);
+/** Contenders other than the usual three have a number in place of a name. */
+export const portOf = (contender: ContenderName | number, service: Service): number =>
+  FIRST_PORT +
+  SERVICES.length * (typeof contender === 'number' ? contender : CONTENDERS.indexOf(contender)) +
+  SERVICES.indexOf(service);
 
 export const addressOf = (site: number): string => `10.46.${site}.2`;
 /** The address from which clients reach a site, without delay. */
