@@ -1,6 +1,7 @@
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import { isAbsurdVersion } from '../../protocol/core/clock-steps.ts';
 import { coded, codeOf, PresageError } from '../../protocol/core/errors.ts';
 import { key16Of, type PopId, type ResourceKey, type SiteId } from '../../protocol/core/ids.ts';
 import { rendezvous } from '../../protocol/core/math/rendezvous.ts';
@@ -9,7 +10,13 @@ import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 import { type Rate, TokenBucket } from '../../protocol/core/token-bucket.ts';
-import { type Handover, mergeWatches, WATCH_PROTOCOL, type Watch } from '../../protocol/demand/watch.ts';
+import {
+  type Handover,
+  mergeWatches,
+  WATCH_PROTOCOL,
+  type Watch,
+  withoutFuture,
+} from '../../protocol/demand/watch.ts';
 import type { OriginPace } from '../../protocol/placement/origin-pace.ts';
 import type { IssuedPurge } from '../../protocol/purge/invalidation/purge.ts';
 import { SiteScopes } from '../../protocol/purge/invalidation/scopes.ts';
@@ -398,11 +405,12 @@ class Watcher implements Behavior<Message> {
     const site = this.#siteOf(news);
     if (!site) return undefined;
     const known = this.#entries.get(news.key);
-    const watch = known ? mergeWatches(known.watch, news) : news;
+    const before = known && withoutFuture(known.watch, this.#context.clock.now());
+    const watch = before ? mergeWatches(before, news) : news;
     if (isDeepStrictEqual(known?.watch, watch)) return known;
     if (!known) this.#makeRoom(site, news.key);
     const entry = known ?? this.#entryOf(watch, site);
-    if (watch.uploadedAt > (known?.watch.uploadedAt ?? 0)) Object.assign(entry, { dueAt: 0, isUrgent: true });
+    if (watch.uploadedAt > (before?.uploadedAt ?? 0)) Object.assign(entry, { dueAt: 0, isUrgent: true });
     if (watch.lists.length > entry.watch.lists.length) entry.dueAt = 0;
     entry.watch = watch;
     if (isOwn) entry.told = new Set();
@@ -588,7 +596,10 @@ class Watcher implements Behavior<Message> {
       const { watch, told } = entry;
       if (told.has(pop) || !entry.owners.includes(pop)) continue;
       try {
-        const handover = { watch, readAt: this.#versions.readAt(watch.key) };
+        const handover = {
+          watch: withoutFuture(watch, clock.now()),
+          readAt: this.#versions.readAt(watch.key),
+        };
         const readAt = yield* wait(streams.call(pop, WATCH_PROTOCOL, handover, options));
         for (const inner of this.#versions.since(watch.key, readAt)) {
           const version = yield* wait(this.#versions.getPart(watch.key, inner));
@@ -629,7 +640,9 @@ class Watcher implements Behavior<Message> {
     const site = sites.ofKey(key);
     // A time in the future would prevail over all later news.
     const latest = Math.floor(clock.now()) + AHEAD_MS;
-    const isSound = Math.max(watch.usedAt, watch.uploadedAt, readAt, version?.readAt ?? 0) <= latest;
+    const isSound =
+      Math.max(watch.usedAt, watch.uploadedAt) <= latest &&
+      !isAbsurdVersion(Math.max(readAt, version?.readAt ?? 0), latest);
     const isAllowed = site && audience.allows(site, from) && isCanonicalKey(key, keyingOf(site));
     const entry = isSound && isAllowed && this.#learn(watch, false);
     if (!entry) return false;

@@ -1,3 +1,4 @@
+import { isInFuture } from '../../protocol/core/clock-steps.ts';
 import { coded, PresageError } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { IssuedPurge } from '../../protocol/purge/invalidation/purge.ts';
@@ -12,6 +13,7 @@ import {
 import {
   isActive,
   type ListedFile,
+  lengthOf,
   nameOf,
   PAGE_FILES,
   PRELOADS_MAX,
@@ -99,6 +101,8 @@ type Message =
 interface Entry {
   readonly preload: Preload;
   readonly list: FileList;
+  /** When it has surely lasted its length, monotonic ms. */
+  readonly overdueAt: number;
   /** Undefined once the preload has ended. */
   readonly checker: PreloadChecker | undefined;
 }
@@ -296,7 +300,12 @@ class Preloads implements Behavior<Message> {
     const checker = isActive(preload, context.clock.now())
       ? new PreloadChecker({ ...this.#deps, context, others: this.#exchange }, preload, list)
       : undefined;
-    this.#entries.set(name, { preload, list, checker });
+    this.#entries.set(name, {
+      preload,
+      list,
+      checker,
+      overdueAt: context.clock.monotonic() + lengthOf(preload),
+    });
     this.#sweepIn(0);
     this.#exchange.wake();
     if (checker) return checker.start();
@@ -315,8 +324,13 @@ class Preloads implements Behavior<Message> {
     const now = this.#context.clock.now();
     let dueAt = now + SWEEP_MS;
     try {
-      for (const [name, { preload, checker }] of this.#entries) {
-        if (checker && !isActive(preload, now)) await this.#apply(preload);
+      for (const [name, { preload, checker, overdueAt }] of this.#entries) {
+        const leftMs = Math.ceil(overdueAt - this.#context.clock.monotonic());
+        if (checker && leftMs > 0) dueAt = Math.min(dueAt, now + leftMs);
+        // A wrong clock has dated its end. A revision ends it for good, and on all PoPs.
+        if (leftMs <= 0 && !preload.isCancelled && isInFuture(preload.until, now))
+          await this.#revise([{ ...preload, until: now, issuer: this.#deps.self.pop }]);
+        else if (checker && !isActive(preload, now)) await this.#apply(preload);
         if (now >= preload.forgetAt && !checker) {
           await tables.clear(preload);
           await tables.preloads.del(name);

@@ -125,7 +125,6 @@ class CatalogueActor implements Behavior<ExchangeInput> {
         ),
       fault: ({ code }) => context.metrics.count('catalogue_call_failures_total', { code }),
       ignored: ({ rows }) => context.metrics.count('versions_ignored_total', {}, rows),
-      postponed: ({ rows }) => context.metrics.count('errors_total', { code: 'CLOCK_SKEW' }, rows),
     };
   }
 

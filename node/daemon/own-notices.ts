@@ -64,20 +64,20 @@ export class WarmingHold implements ClientHold {
   }
 }
 
-type Change = Pick<Drain, 'state'> & Partial<Pick<Drain, 'until' | 'reason'>>;
+type Change = Pick<Drain, 'state'> & Partial<Pick<Drain, 'pop' | 'until' | 'reason'>>;
 
-/** Issues a notice about this PoP itself. Never rejects. */
+/** Issues a notice, by default about this PoP itself. Never rejects. */
 export async function announce(
   { drains, actors, peers }: Announcer,
   change: Change,
   { clock, log }: World,
 ): Promise<void> {
-  const { state } = change;
+  const { state, pop = peers.self } = change;
   // This version replaces the known notices, but not a drain that this PoP has not received yet.
-  const version = (drains.notices.latest(peers.self)?.body.version ?? 0) + 1;
-  const body = { ...drains.notices.next(peers.self, state, clock.now()), ...change, version };
+  const version = (drains.notices.latest(pop)?.body.version ?? 0) + 1;
+  const body = { ...drains.notices.next(pop, state, clock.now()), ...change, version };
   const request = { kind: drains.notices.name, bodies: [body], wait: false };
   await actors.notices
     .ask<Acknowledged>((reply) => ({ type: 'issue', request, reply }), WRITE_MS)
-    .catch((error: unknown) => log.warn('the state of this PoP could not be announced', { state, error }));
+    .catch((error: unknown) => log.warn('the state of a PoP could not be announced', { state, error }));
 }

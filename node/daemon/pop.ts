@@ -80,7 +80,8 @@ import { ClockWatch } from './clock-watch.ts';
 import { createEdge } from './edge.ts';
 import { defaultAudience } from './migrations/audience.ts';
 import { migrateOrigins } from './migrations/origins.ts';
-import { WarmingHold } from './own-notices.ts';
+import { MisdatedResponses } from './misdated.ts';
+import { announce, WarmingHold } from './own-notices.ts';
 import type { PopBase } from './pop-base.ts';
 import { wirePreloads } from './preloads.ts';
 import { createPuller, servePeers } from './replication.ts';
@@ -353,11 +354,19 @@ export async function startPop(
   servePeers(pop, puller, identity, { ...world, yieldTurn });
   followOperator(pop, world);
   onClose('served sites', () => pop.served.stop());
-  clockWatch.start((stepMs) => followClock(pop, stepMs, world));
+  const misdated = new MisdatedResponses(store, clockWatch, world);
+  onClose('misdated responses', () => misdated.stop());
+  clockWatch.start((stepMs) => {
+    followClock(pop, stepMs, world);
+    if (stepMs < 0) misdated.suspect();
+  });
   onClose('clock', () => clockWatch.stop());
   const sample = () => {
     capacity.sample();
+    void misdated.tick();
     connections.census.sample();
+    for (const drain of pop.drains.takeOverdue(identity.self, clock.monotonic()))
+      void announce(pop, { pop: drain.pop, state: 'serving' }, world);
     if (!store.notices.reconciled && connections.census.isLast) actors.notices.tell({ type: 'alone' });
     // Replication keeps a PoP busy too. Without clients, it would only slow itself down.
     const share = traffic.rate(clock.monotonic()) > 0 ? capacity.clientShare : 0;

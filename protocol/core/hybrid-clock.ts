@@ -36,7 +36,7 @@ export class HybridClock {
     return { time: this.#time, counter: this.#counter, pop: this.pop };
   }
 
-  /** Follows a wall clock that has been set back, because peers refuse timestamps from the future. See `stampAfter`. */
+  /** Follows a wall clock that has been set back, so that its timestamps order first versions again. See `stampAfter`. */
   setBack(wallMs: number): void {
     if (this.#time > wallMs + this.#maxDriftMs) this.#time = Math.floor(wallMs);
   }

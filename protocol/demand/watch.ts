@@ -1,4 +1,5 @@
 import * as v from 'valibot';
+import { isInFuture } from '../core/clock-steps.ts';
 import type { ResourceKey } from '../core/ids.ts';
 import { streamProtocol } from '../core/ports/streams.ts';
 import { messageCodec } from '../core/wire/codec.ts';
@@ -123,4 +124,11 @@ export const WATCH_PROTOCOL = streamProtocol({
     (readAt: number) => readAt,
     (readAt) => readAt,
   ),
+});
+
+/** Replaces the times of a wrong clock, which would hide all later uses and uploads. Such an upload counts as long ago. */
+export const withoutFuture = (watch: Watch, now: number): Watch => ({
+  ...watch,
+  usedAt: isInFuture(watch.usedAt, now) ? Math.floor(now) : watch.usedAt,
+  uploadedAt: isInFuture(watch.uploadedAt, now) ? 1 : watch.uploadedAt,
 });

@@ -1,4 +1,5 @@
 import * as v from 'valibot';
+import { isAbsurdVersion, isInFuture } from '../core/clock-steps.ts';
 import { PresageError } from '../core/errors.ts';
 import type { PopId } from '../core/ids.ts';
 import { messageCodec } from '../core/wire/codec.ts';
@@ -13,11 +14,6 @@ export const CLIENTS_LEAVE_MS = (ANSWER_TTL_SECONDS + 1) * 1_000;
 export const MAX_REASON_LENGTH = 200;
 /** Maximum number of PoPs for which one issuer has notices. */
 const MAX_OF_ISSUER = 1_024;
-/**
- * Maximum lead of a version over the local clock, ms. Without it, a faulty PoP could make a drain final. Any limit that
- * moves with the clock leaves room for a higher version. This one also admits the versions that a wrong clock has begun.
- */
-const MAX_LEAD_MS = 1_000 * 365 * 86_400_000;
 
 /** DNS avoids PoPs that an operator has `drained`, and those that are `stopping` after a signal. */
 const STATES = ['serving', 'drained', 'stopping'] as const;
@@ -102,7 +98,7 @@ export class DrainNotices implements NoticeKind<Drain> {
   checkLimits({ issuer, body: { pop, state, version } }: DrainNotice, now: number): void {
     if (state === 'stopping' && pop !== issuer)
       throw new PresageError('WIRE_ORIGIN', 'only a PoP itself can report that it is stopping');
-    if (version > now + MAX_LEAD_MS)
+    if (isAbsurdVersion(version, now))
       throw new PresageError('WIRE_FUTURE', 'the drain is dated in the future');
     const known = this.#byIssuer.get(issuer);
     if (known && !known.has(pop) && known.size >= MAX_OF_ISSUER)
@@ -147,6 +143,8 @@ interface Cluster {
 export class Drains {
   readonly notices: DrainNotices;
   readonly #cluster: Cluster;
+  /** Monotonic ms. */
+  readonly #seenAt = new WeakMap<DrainNotice, number>();
 
   constructor(notices: DrainNotices, cluster: Cluster) {
     this.notices = notices;
@@ -167,6 +165,22 @@ export class Drains {
   /** Whether a new drain of `pop` by `issuer` would take effect. */
   mayDrain(issuer: PopId, pop: PopId): boolean {
     return issuer === pop || this.#isWithinQuota(issuer, (other) => other.body.pop !== pop);
+  }
+
+  /**
+   * Returns the drains of or by `self` that have lasted their length, but whose end a wrong clock has dated later. Call it
+   * at regular intervals. Each is returned again after another length.
+   */
+  takeOverdue(self: PopId, monotonic: number): Drain[] {
+    return [...new Set([this.notices.latest(self), ...this.notices.latestBy(self)])].flatMap((notice) => {
+      if (!notice) return [];
+      const { since, until } = notice.body;
+      if (until === null || until <= since) return [];
+      const seenAt = this.#seenAt.get(notice) ?? monotonic;
+      const isOverdue = monotonic - seenAt >= until - since && isInFuture(until, this.#cluster.now());
+      this.#seenAt.set(notice, isOverdue ? monotonic : seenAt);
+      return isOverdue ? notice.body : [];
+    });
   }
 
   #effective(pop: PopId): DrainNotice | undefined {

@@ -40,6 +40,8 @@ export class VerifiedPreloads {
   readonly #parts: PreloadParts;
   readonly #preload: Preload;
   readonly #signal: AbortSignal;
+  /** Monotonic ms. */
+  readonly #startedAt: number;
   /** By `contents`. */
   readonly #hashes = new BoundedMap<string, Hashes>(HASHES_MAX);
 
@@ -47,6 +49,13 @@ export class VerifiedPreloads {
     this.#parts = parts;
     this.#preload = preload;
     this.#signal = signal;
+    this.#startedAt = parts.clock.monotonic();
+  }
+
+  /** Real Unix ms. After a wrong clock, the number of the revision lies in the future. */
+  get #revisedAt(): number {
+    const { clock } = this.#parts;
+    return Math.min(this.#preload.revision, clock.now() - (clock.monotonic() - this.#startedAt));
   }
 
   /** Saves reading a file again whose replicas have not changed since an earlier check. */
@@ -124,7 +133,7 @@ export class VerifiedPreloads {
     if (!stored || this.#isDue(stored, 'from')) return this.#fromOrigin(file, stored, how);
     const outcome = await this.#complete(file, stored, how);
     const { provenance, requestedAt } = stored.replica;
-    const isOwnAndNew = !provenance && requestedAt >= demand.at(this.#preload.revision);
+    const isOwnAndNew = !provenance && requestedAt >= demand.at(this.#revisedAt);
     if (outcome.failure?.reason !== 'wrong-hash' || isOwnAndNew) return outcome;
     // The cache may have an earlier version. A 304 would also confirm a body that a peer has forged.
     if (provenance) await this.#dropSlices(file, stored);
@@ -178,7 +187,7 @@ export class VerifiedPreloads {
     const renewal = this.#renewalOf(stored);
     if (renewal) return demand.now() >= renewal[limit];
     // A response that expired before the preload may be of any age.
-    return !stored.fresh(demand.now()) && stored.replica.receivedAt < demand.at(this.#preload.revision);
+    return !stored.fresh(demand.now()) && stored.replica.receivedAt < demand.at(this.#revisedAt);
   }
 
   /** Keeps a response with its slices, and hashes it. Returns undefined if a slice is missing. */

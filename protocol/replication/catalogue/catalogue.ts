@@ -1,4 +1,4 @@
-import { isInFuture } from '../../core/clock-steps.ts';
+import { isAbsurdVersion, isInFuture } from '../../core/clock-steps.ts';
 import { compareStamps, type HybridClock } from '../../core/hybrid-clock.ts';
 import {
   type BlobHash,
@@ -227,7 +227,7 @@ export class Catalogue {
     if (!trust.hasCurrentConfigHash(replica) || trust.periods.isSetAside(replica)) return undefined;
     const handle = this.#purges.handle(replica);
     if (this.#purges.covers(replica.fence, replica, handle) !== 'valid') return undefined;
-    if (this.#options.clock.tooFarAhead(replica.version, now.real)) return undefined;
+    if (isAbsurdVersion(replica.version.time, now.real)) return undefined;
     const id = variantId(replica.key16, variantHash(replica.variant));
     if (isOutdated(replica, this.versions.get(id))) return undefined;
     const draft = new Draft();
@@ -392,22 +392,17 @@ export class Catalogue {
     }
   }
 
-  /** Merges the versions that a peer reported. `early` lists the rows skipped for a timestamp too far in the future. */
-  learn(rows: readonly CatalogueRow[], now: Moment): { change: CatalogueChange; early: CatalogueRow[] } {
+  /** Merges the versions that a peer reported. One that a wrong clock has stamped counts, but does not move this clock. */
+  learn(rows: readonly CatalogueRow[], now: Moment): CatalogueChange {
+    const { clock } = this.#options;
     const draft = new Draft();
-    const early: CatalogueRow[] = [];
-    for (const row of rows) {
-      const { id, version } = row;
-      if (!version) continue;
-      if (this.#options.clock.tooFarAhead(version.stamp, now.real)) {
-        early.push(row);
-        continue;
-      }
-      this.#options.clock.observe(version.stamp, now.real);
+    for (const { id, version } of rows) {
+      if (!version || isAbsurdVersion(version.stamp.time, now.real)) continue;
+      if (!clock.tooFarAhead(version.stamp, now.real)) clock.observe(version.stamp, now.real);
       this.#merge(id, version, draft);
     }
     this.#trim(2 * rows.length, draft);
-    return { change: draft, early };
+    return draft;
   }
 
   /** Returns the peers whose replica of a resource is not known to be outdated or purged. */

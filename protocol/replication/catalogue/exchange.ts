@@ -5,7 +5,7 @@ import type { IssuedPurge } from '../../purge/invalidation/purge.ts';
 import type { Catalogue } from './catalogue.ts';
 import type { CatalogueChange, Moment } from './change.ts';
 import type { HeldReplica } from './held-replica.ts';
-import { type NextCall, PostponedRows } from './holdings.ts';
+import type { NextCall } from './holdings.ts';
 import type { CatalogueCall, CatalogueDelta, CatalogueReply, CatalogueRow } from './messages.ts';
 import { key16OfVariant, newer } from './versions.ts';
 
@@ -60,9 +60,7 @@ export type ExchangeEffect =
   | { readonly type: 'call'; readonly peer: PopId; readonly call: CatalogueCall }
   | { readonly type: 'fault'; readonly code: ErrorCode }
   /** This many rows were not credible. */
-  | { readonly type: 'ignored'; readonly rows: number }
-  /** This many rows are ahead of the local clock, and are applied later. */
-  | { readonly type: 'postponed'; readonly rows: number };
+  | { readonly type: 'ignored'; readonly rows: number };
 
 /** Keeps a catalogue up to date with purges and with the catalogues of peers, as a pure state machine. */
 export class CatalogueExchange {
@@ -72,7 +70,6 @@ export class CatalogueExchange {
   readonly #calls = new Map<PopId, number>();
   readonly #isAllowed: IsAllowed;
   readonly #budgets = new Map<PopId, TokenBucket>();
-  readonly #postponed = new PostponedRows();
   readonly #effects: ExchangeEffect[] = [];
   #sweep: Iterator<HeldReplica> | undefined;
   /** Whether a purge has arrived since the last sweep began. */
@@ -147,8 +144,7 @@ export class CatalogueExchange {
     const credible = rows.filter((row) => this.#isCredible(author, row, now));
     if (credible.length < rows.length)
       this.#effects.push({ type: 'ignored', rows: rows.length - credible.length });
-    const postponed = this.#learn(credible, now);
-    if (postponed > 0) this.#effects.push({ type: 'postponed', rows: postponed });
+    this.#effects.push({ type: 'commit', change: this.#catalogue.learn(credible, now) });
   }
 
   /** Limits the rows that may outdate a stored replica. If a true one is ignored, the replica still expires in time. */
@@ -162,14 +158,6 @@ export class CatalogueExchange {
     const budget = this.#budgets.get(author) ?? new TokenBucket(OUTDATING, now.real);
     this.#budgets.set(author, budget);
     return budget.take(now.real);
-  }
-
-  /** Returns the number of rows that are postponed until the local clock catches up. */
-  #learn(rows: readonly CatalogueRow[], now: Moment): number {
-    const { change, early } = this.#catalogue.learn(rows, now);
-    this.#postponed.add(early);
-    this.#effects.push({ type: 'commit', change });
-    return early.length;
   }
 
   #synchronize(peer: PopId, first: NextCall): void {
@@ -205,6 +193,5 @@ export class CatalogueExchange {
       if (peer) this.#synchronize(peer, this.#catalogue.peers.first(peer));
     }
     if (!this.#isSweeping) this.#continueSweep(now);
-    if (this.#postponed.size > 0) this.#learn(this.#postponed.take(), now);
   }
 }

@@ -1,5 +1,3 @@
-import { BoundedMap } from '../../core/bounded-map.ts';
-import { compareStamps } from '../../core/hybrid-clock.ts';
 import type { BlobHash, Key16, PopId } from '../../core/ids.ts';
 import { prefixOfTag, tagOf } from '../../core/ports/entries.ts';
 import type { PurgeFence } from '../../core/replica.ts';
@@ -306,35 +304,3 @@ export class PeerHoldings {
 }
 
 const slotOf = (pop: PopId, id: VariantId): string => pop + hashOfVariant(id);
-
-/** Maximum number of postponed rows, about 300 bytes each. */
-const MAX_ROWS = 4_096;
-
-/**
- * Versions whose timestamps are too far in the future, because their author's clock or the local one is wrong. Peers do
- * not resend these versions, so they are kept until the local clock catches up.
- */
-export class PostponedRows {
-  readonly #rows = new BoundedMap<VariantId, CatalogueRow>(MAX_ROWS);
-
-  get size(): number {
-    return this.#rows.size;
-  }
-
-  /** Keeps the newest version of each variant. Above `MAX_ROWS`, the oldest rows are evicted. */
-  add(rows: readonly CatalogueRow[]): void {
-    for (const row of rows) {
-      const { id, version } = row;
-      const known = this.#rows.get(id)?.version;
-      if (!version || (known && compareStamps(known.stamp, version.stamp) >= 0)) continue;
-      this.#rows.set(id, row);
-    }
-  }
-
-  /** Removes and returns all rows. */
-  take(): CatalogueRow[] {
-    const rows = [...this.#rows.values()];
-    this.#rows.clear();
-    return rows;
-  }
-}

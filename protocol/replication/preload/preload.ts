@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { type Site, siteAllows } from '../../cluster/charter/charter.ts';
+import { isAbsurdVersion } from '../../core/clock-steps.ts';
 import type { PopId, RegionId, ResourceKey, SiteId } from '../../core/ids.ts';
 
 /** Number of files in a page, the unit in which a list is sent, stored and checked. */
@@ -71,15 +72,18 @@ export function preloadId(files: Iterable<ListedFile>, region: RegionId | undefi
 }
 
 /** Returns the revision that replaces `previous` on all PoPs, even if the clock of its issuer was ahead. */
-export const revise = (previous: Preload | undefined, terms: PreloadTerms, now: number): Preload => ({
-  ...terms,
-  revision: Math.max(now, (previous?.revision ?? 0) + 1),
-  forgetAt: Math.max(terms.until + DAY_MS, previous?.forgetAt ?? 0),
-});
+export function revise(previous: Preload | undefined, terms: PreloadTerms, now: number): Preload {
+  const revision = Math.max(now, (previous?.revision ?? 0) + 1);
+  const forgetAt = Math.max(revision + (terms.until - now) + DAY_MS, previous?.forgetAt ?? 0);
+  return { ...terms, revision, forgetAt };
+}
+
+/** Returns a time that is at least as long as a revision was meant to last, whatever the clock of its issuer, ms. */
+export const lengthOf = ({ revision, forgetAt }: Preload): number => forgetAt - DAY_MS - revision;
 
 /** Whether a PoP that knows `known` takes `heard` instead. PoPs end with the same revision, whatever the order. */
 export function supersedes(heard: Preload, known: Preload | undefined, now: number): boolean {
-  const isTimely = heard.revision < now + DAY_MS && heard.forgetAt < now + 2 * (SPAN_MAX_MS + DAY_MS);
+  const isTimely = !isAbsurdVersion(heard.revision, now) && lengthOf(heard) < 2 * SPAN_MAX_MS + DAY_MS;
   if (!isTimely || heard.forgetAt <= now) return false;
   if (!known) return true;
   // The id stands for the list, so no revision changes these.

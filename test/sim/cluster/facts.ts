@@ -47,10 +47,7 @@ export interface Scene {
   /** Whether the origin has ever failed, and whether a disk has. */
   readonly originFailed: boolean;
   readonly disksFailed: boolean;
-  /**
-   * Whether all catalogues must converge. They need not if clocks are far apart, because PoPs postpone versions from
-   * the future, or if Byzantine PoPs corrupt catalogue messages.
-   */
+  /** Whether all catalogues must converge. They need not if Byzantine PoPs corrupt catalogue messages. */
   readonly comparable: boolean;
   /** Whether the scenario has no faults. */
   readonly faultless: boolean;

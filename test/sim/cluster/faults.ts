@@ -38,18 +38,11 @@ export class FaultInjector {
   unconfirmedLeaves = 0;
   originFailed = false;
   disksFailed = false;
-  #fastestMs = 0;
-  #slowestMs = 0;
   #correctClocks: (() => void) | undefined;
 
   constructor(deps: FaultInjectorDeps) {
     this.#deps = deps;
     this.originFailed = deps.drawn.origin.failures > 0;
-  }
-
-  /** Range of all clock skews so far, ms. Past skews count, because their timestamps persist. */
-  get clocksApartMs(): number {
-    return this.#fastestMs - this.#slowestMs;
   }
 
   begin(): void {
@@ -81,10 +74,8 @@ export class FaultInjector {
       const pop = draws.pick(pops);
       return draws.chance(0.5) ? pop.blobs.damage(draws.random) : pop.disk.damage(draws.random);
     });
-    this.#readClocks();
     some('jump', 4_000, () => {
       draws.pick(pops).skewMs += draws.pick([-5_000, -500, 500, 5_000]);
-      this.#readClocks();
     });
     if (has('wrong-clock')) this.#once(() => this.#missetClocks(), hostileMs);
     if (has('slow-peer')) this.#once(() => this.#stall(), hostileMs / 2);
@@ -159,19 +150,11 @@ export class FaultInjector {
     const wrong = draws.chance(0.3) ? pops : [draws.pick(pops)];
     const errorMs = draws.pick([-1, 1]) * draws.pick(CLOCK_ERROR_HOURS) * 3_600_000;
     for (const pop of wrong) pop.skewMs += errorMs;
-    this.#readClocks();
     this.#correctClocks = () => {
       for (const pop of wrong) pop.skewMs -= errorMs;
       this.#correctClocks = undefined;
     };
     clock.after(draws.between(500, 10_000), () => this.#correctClocks?.());
-  }
-
-  #readClocks(): void {
-    for (const { skewMs } of this.#deps.pops) {
-      this.#fastestMs = Math.max(this.#fastestMs, skewMs);
-      this.#slowestMs = Math.min(this.#slowestMs, skewMs);
-    }
   }
 
   #repeat(meanMs: number, act: () => void): void {

@@ -1,5 +1,4 @@
 import { loadConfig } from '../../../node/config/config.ts';
-import { MAX_DRIFT_MS } from '../../../protocol/core/hybrid-clock.ts';
 import type { PopEvent } from '../../../protocol/core/ports/events.ts';
 import { CoalescingClock, VirtualClock } from '../world/clock.ts';
 import { VirtualNetwork } from '../world/links.ts';
@@ -371,14 +370,14 @@ export class Scenario {
   #scene(): Scene {
     const { liars, resources, faults } = this.#drawn;
     const honest = this.#pops.filter(({ index }) => !liars.has(index));
-    const { gone, unconfirmedLeaves, originFailed, disksFailed, clocksApartMs } = this.#faults;
+    const { gone, unconfirmedLeaves, originFailed, disksFailed } = this.#faults;
     return {
       now: this.#clock.now,
       honest,
       resources,
       originFailed,
       disksFailed,
-      comparable: liars.size === 0 && clocksApartMs < MAX_DRIFT_MS,
+      comparable: liars.size === 0,
       faultless: faults.size === 0,
       members: honest.filter((pop) => !gone.has(pop)),
       rosterSize: this.#pops.length - gone.size,

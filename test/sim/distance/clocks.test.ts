@@ -1,5 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest';
 import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
+import { announce } from '../../../node/daemon/own-notices.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR } from './world.ts';
 
@@ -68,5 +69,48 @@ describe.each(STEPS)('After an error of %d hours', (hours) => {
     const rules = wrong === POPS && hours > 0 ? 2 : 1;
     for (const pop of POPS)
       expect((await statusOf(pop)).agreement).toMatchObject({ voting: true, degraded: false, rules });
+  });
+});
+
+describe('After a clock that was ahead', () => {
+  async function storeAhead(hours: number, path: string): Promise<void> {
+    cluster = await DistantCluster.start({ shield: 'off' });
+    setClocks([FAR], hours);
+    await cluster.get(path, FAR);
+    await cluster.wait(3_000);
+    setClocks([FAR], 0);
+    cluster.origin.version = 2;
+    await cluster.wait(EPOCH_MS);
+  }
+
+  it('peers take the files whose versions it has numbered', async () => {
+    await storeAhead(87_600, '/file~100');
+    await cluster.get('/file~100', FAR);
+    await cluster.wait(3_000);
+    expect(await cluster.get('/file~100', NEIGHBOR)).toMatchObject([{ source: 'peer', isWhole: true }]);
+  });
+
+  it('an unrequested response is kept while its date is far, and is gone when that comes', async () => {
+    await storeAhead(8, '/file~100');
+    expect(cluster.running(FAR).store.replicas.usage().replicas).toBe(1);
+    for (const hours of [7.9, 8]) {
+      setClocks(POPS, hours);
+      await cluster.wait(5_000);
+    }
+    expect(await cluster.get('/file~100', FAR)).toMatchObject([{ isWhole: true }]);
+  });
+
+  it('a drain lasts as long as it was meant to', async () => {
+    cluster = await DistantCluster.start({});
+    const { id, world } = cluster.pop(FAR);
+    const avoiding = () => POPS.filter((pop) => cluster.running(pop).drains.isAvoided(id));
+    setClocks([FAR], 8);
+    const until = Math.floor(world.clock.now()) + 30_000;
+    await cluster.finish(announce(cluster.running(FAR), { state: 'drained', until }, world));
+    setClocks([FAR], 0);
+    await cluster.wait(25_000);
+    expect(avoiding()).toEqual(POPS);
+    await cluster.wait(15_000);
+    expect(avoiding()).toEqual([]);
   });
 });

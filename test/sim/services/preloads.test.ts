@@ -29,6 +29,21 @@ describe('A release', () => {
     expect([(await show(id)).state, keptBytes(id)]).toEqual(['ended', [0, 0, 0]]);
   });
 
+  it.each([8, 87_600])(
+    'lasts its length if the clock was %i hours ahead, and can be repeated',
+    async (hours) => {
+      for (const skewMs of [hours * 3_600_000, 0]) {
+        cluster.pops[0].skewMs = skewMs;
+        const id = await start(FILES, 60_000);
+        cluster.pops[0].skewMs = 0;
+        await cluster.pass(50_000);
+        expect([await statesOf(id), keptBytes(id)]).toEqual([ALL_CONFIRMED, [BYTES, BYTES, BYTES]]);
+        await cluster.pass(15_000);
+        expect([(await show(id)).state, keptBytes(id)]).toEqual(['ended', [0, 0, 0]]);
+      }
+    },
+  );
+
   it('fails on all PoPs if a file has a wrong hash, and keeps the other files', async () => {
     const wrong = { ...FILES[0]!, hash: '0'.repeat(64) };
     const id = await start([wrong, ...FILES.slice(1)]);

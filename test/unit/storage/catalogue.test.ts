@@ -165,13 +165,11 @@ describe('Catalogue actor', () => {
     expect(air.gossips).toEqual([1, 0, 0]);
   });
 
-  it('accepts a version from the future once the local clock has caught up', async () => {
+  it('accepts a version that a wrong clock has numbered', async () => {
     const { clock, one, two } = await pair(10 * 60_000);
     const known = () => two.index.catalogue.versions.size;
     await one.store('from the future');
     await clock.advance(60_000);
-    expect([two.index.holders(page.key16, [popOf(1)]).length, known()]).toEqual([1, 0]);
-    await clock.advance(8 * 60_000 + 10_000);
-    expect(known()).toBe(1);
+    expect([two.index.holders(page.key16, [popOf(1)]).length, known()]).toEqual([1, 1]);
   });
 });

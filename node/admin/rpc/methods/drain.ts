@@ -108,7 +108,8 @@ export const drain = method({
       await warmOthers(daemon, target, Math.min(WARM_MS, spareMs / 4), signal);
     const next = drains.notices.next(target, 'drained', clock.now());
     // Repeating the command continues the drain, so the TTL does not start again.
-    const { since, reason } = drains.of(target)?.body ?? next;
+    const { since: began, reason } = drains.of(target)?.body ?? next;
+    const since = Math.min(began, next.since);
     const until = params.forMs === undefined ? null : next.since + params.forMs;
     const delivered = await announce(daemon, { ...next, since, until, reason: params.reason ?? reason });
     const keepWaiting = async () => {

@@ -163,7 +163,7 @@ describe('Catalogue versions', () => {
     expect(stamps.has(JSON.stringify(fetch(page, 'c')!.version))).toBe(false);
   });
 
-  it('make a replica stale if a peer reports other content, unless the stamp is in the future', () => {
+  it('make a replica stale if a peer reports other content, also with the stamp of a wrong clock', () => {
     const { catalogue, fetch } = bound(new Fixture());
     const held = fetch(page, 'old')!;
     const learn = (body: string, time: number) =>
@@ -178,16 +178,16 @@ describe('Catalogue versions', () => {
       );
     learn('old', 5_000);
     expect(catalogue.validity.of(held)).toBe('valid');
-    expect(learn('from the future', 6_000 + 600_000).early).toHaveLength(1);
+    learn('final', Number.MAX_SAFE_INTEGER);
     expect(catalogue.validity.of(held)).toBe('valid');
-    expect(learn('new', 5_500).early).toEqual([]);
+    learn('new', 600_000);
     expect(catalogue.validity.of(held)).toBe('stale');
     expect(catalogue.adopt({ ...held, receivedAt: 9_000 }, at(9_000))).toBeUndefined();
     // If the origin confirms the old content, it becomes the newest version.
     const { key, key16, site } = page;
     const change = catalogue.refresh(catalogue.begin(key, key16, site), held, [], 9_000, 9_000, at(9_000));
     expect(catalogue.validity.of(change!.replica!)).toBe('valid');
-    expect(change!.replica!.version.time).toBeGreaterThan(5_500);
+    expect(change!.replica!.version.time).toBeGreaterThan(600_000);
   });
 
   it('treat weak and strong ETags as equal, and fall back to Last-Modified', () => {
