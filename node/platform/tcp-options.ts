@@ -20,11 +20,11 @@ async function setOption(owner: Server | Socket, option: number, value: ArrayBuf
 }
 
 /**
- * Limits the unsent bytes in the kernel for the future connections of a listening TCP server. By default, Linux accepts
+ * Limits the unsent bytes in the kernel for a connection, or for the future ones of a TCP server. By default, Linux accepts
  * 4 MiB for a client that reads nothing, and all of them would be fetched for a viewer who is about to leave.
  */
-export async function limitUnsentBytes(server: Server): Promise<void> {
-  await setOption(server, TCP_NOTSENT_LOWAT, Int32Array.of(UNSENT_BYTES_MAX));
+export async function limitUnsentBytes(owner: Server | Socket, bytes = UNSENT_BYTES_MAX): Promise<void> {
+  await setOption(owner, TCP_NOTSENT_LOWAT, Int32Array.of(bytes));
 }
 
 /**

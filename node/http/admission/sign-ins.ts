@@ -1,11 +1,8 @@
 import { actsInOwnName } from '../../../protocol/sites/origins.ts';
-import { type ClientSocket, headerOf } from '../messages/messages.ts';
+import { type ClientSocket, revealsProxy } from '../messages/messages.ts';
 import { hasConnectionToken, markSignedIn, type SignIn, signInOn } from '../messages/sign-in.ts';
 import type { Client } from './client.ts';
 import type { ResolvedRequest } from './request.ts';
-
-/** Headers that reveal a proxy, even if `http.trusted` does not name it. */
-const OF_PROXIES = ['via', 'forwarded', 'x-forwarded-for', 'x-real-ip'];
 
 /**
  * Returns the sign-in that a request begins or continues. A connection of a proxy or of HTTP/2 may carry the requests of
@@ -25,8 +22,7 @@ export function signInOf(
   // The origin never sees the client's credentials.
   if (actsInOwnName(settings) || settings.requestHeaders?.authorization !== undefined) return undefined;
   const network = client.prefixHash;
-  const isShared =
-    isFromFront || head.httpVersionMajor > 1 || OF_PROXIES.some((name) => headerOf(head, name) !== undefined);
+  const isShared = isFromFront || head.httpVersionMajor > 1 || revealsProxy(head);
   if (!isShared) return { ...mark, network, lasts: true };
   const id = `${mark.id} ${client.address} ${resolved.key16}`;
   return hasToken ? { ...mark, id, network, lasts: false } : undefined;

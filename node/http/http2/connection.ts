@@ -33,7 +33,11 @@ const BACKLOG_MAX = 2_048;
 /** Time for a client to react to GOAWAY, real ms. */
 const GOAWAY_MS = 1_000;
 const GREETING = [
-  settingsFrame([SETTING.maxConcurrentStreams, STREAMS_MAX], [SETTING.maxHeaderListSize, HEADER_BYTES_MAX]),
+  settingsFrame(
+    [SETTING.maxConcurrentStreams, STREAMS_MAX],
+    [SETTING.maxHeaderListSize, HEADER_BYTES_MAX],
+    [SETTING.noRfc7540Priorities, 1],
+  ),
   windowUpdateFrame(0, RECEIVE_WINDOW - DEFAULT_WINDOW),
 ];
 
@@ -58,7 +62,9 @@ export class Http2Connection implements ServedConnection, StreamHost {
   /** @param early bytes that were already read from the socket */
   constructor(socket: Socket, deps: Http2Deps, early = EMPTY) {
     this.socket = socket;
-    this.sender = new Sender(socket, (stream, frame, length) => this.#streams.onSent(stream, frame, length));
+    this.sender = new Sender(socket, deps.clock, (stream, frame, length) =>
+      this.#streams.onSent(stream, frame, length),
+    );
     this.overhead = new Overhead(deps.clock, deps.limits.overhead);
     this.#deps = deps;
     this.#streams = new Http2Streams(this, deps);
@@ -126,11 +132,14 @@ export class Http2Connection implements ServedConnection, StreamHost {
     this.#received = 0;
   }
 
-  /** Ignores priorities, unknown frames, and GOAWAY, after which the client closes the connection itself. */
+  /** Ignores unknown frames, and GOAWAY, after which the client closes the connection itself. */
   #onControl({ type, flags, id, payload }: Frame): void {
     const isAck = (flags & FLAG.ack) !== 0;
     this.overhead.spend();
     if (type === TYPE.windowUpdate) this.#onWindowUpdate(id, readUint31(payload));
+    else if (type === TYPE.priority) this.#streams.onPriority(id, payload);
+    else if (type === TYPE.priorityUpdate)
+      this.#streams.onPriorityUpdate(readUint31(payload), payload.toString('latin1', 4));
     else if (type === TYPE.settings && !isAck) this.#onSettings(payload);
     else if (type === TYPE.ping && !isAck)
       this.sender.control(frameOf(type, FLAG.ack, 0, new Uint8Array(payload)));

@@ -1,6 +1,7 @@
 import { validateHeaderName, validateHeaderValue } from 'node:http';
 import { forEachLine } from '../semantics/fields.ts';
 import { encodeFields } from './hpack.ts';
+import { type Priority, readPriority } from './priorities.ts';
 
 const PSEUDO_HEADERS = [':method', ':scheme', ':path', ':authority'];
 /** Fields that HTTP/2 forbids (RFC 9113 §8.2.2). */
@@ -23,6 +24,7 @@ export interface RequestFields {
   readonly url: string;
   /** Value of Content-Length. */
   readonly length: number | undefined;
+  readonly priority: Priority | undefined;
 }
 
 /** Whether the fields from position `from` on are valid regular fields (RFC 9113 §8.2). */
@@ -54,12 +56,14 @@ export function readRequest(fields: readonly string[]): RequestFields | undefine
   const hasTarget = method === 'CONNECT' ? authority && !scheme && !url : scheme && isPath;
   if (!hasTarget || !METHOD.test(method) || !areRegular(fields, at)) return undefined;
   let length: number | undefined;
+  let priority: string | undefined;
   for (; at < fields.length; at += 2) {
+    if (fields[at] === 'priority') priority = priority ? `${priority}, ${fields[at + 1]}` : fields[at + 1];
     if (fields[at] !== 'content-length') continue;
     if (length !== undefined || !LENGTH.test(fields[at + 1] ?? '')) return undefined;
     length = Number(fields[at + 1]);
   }
-  return { method, url, length };
+  return { method, url, length, priority: priority === undefined ? undefined : readPriority(priority) };
 }
 
 /** Encodes the head of a response, or trailers without `status`. Throws if a name or value is invalid. */

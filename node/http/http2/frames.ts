@@ -20,6 +20,7 @@ export const TYPE = {
   goAway: 7,
   windowUpdate: 8,
   continuation: 9,
+  priorityUpdate: 16,
 } as const;
 
 export const FLAG = { endStream: 1, ack: 1, endHeaders: 4, padded: 8, priority: 32 } as const;
@@ -31,6 +32,7 @@ export const SETTING = {
   initialWindowSize: 4,
   maxFrameSize: 5,
   maxHeaderListSize: 6,
+  noRfc7540Priorities: 9,
 } as const;
 
 export const ERROR = {
@@ -127,6 +129,7 @@ const SHAPES: Readonly<
   [TYPE.ping]: { hasStream: false, fits: (length) => length === 8 },
   [TYPE.goAway]: { hasStream: false, fits: (length) => length >= 8 },
   [TYPE.windowUpdate]: { fits: (length) => length === 4 },
+  [TYPE.priorityUpdate]: { hasStream: false, fits: (length) => length >= 4 },
 };
 
 /** Checks the rules of RFC 9113 §6 that do not depend on the state of the connection. */
@@ -146,6 +149,8 @@ export function readSettings(payload: Buffer): Http2Setting[] {
     const key = payload.readUInt16BE(at);
     const value = payload.readUInt32BE(at + 2);
     if (key === SETTING.enablePush) ensure(value <= 1, ERROR.protocol, 'invalid ENABLE_PUSH');
+    if (key === SETTING.noRfc7540Priorities)
+      ensure(value <= 1, ERROR.protocol, 'invalid NO_RFC7540_PRIORITIES');
     if (key === SETTING.initialWindowSize)
       ensure(value <= UINT31_MAX, ERROR.flowControl, 'invalid INITIAL_WINDOW_SIZE');
     if (key === SETTING.maxFrameSize)

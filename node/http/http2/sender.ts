@@ -1,4 +1,5 @@
-import type { Writable } from 'node:stream';
+import type { Socket } from 'node:net';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Transit } from '../messages/transit.ts';
 import { fitsOneWrite, writeFilled } from '../messages/write-buffers.ts';
 import { REST_BYTES, writeBytesOf } from '../messages/write-lengths.ts';
@@ -13,13 +14,16 @@ import {
   serialize,
   sizeOf,
   TYPE,
+  UINT31_MAX,
   writeHeader,
 } from './frames.ts';
 import { NO_TABLE } from './hpack.ts';
+import { Pace, RECORD_BYTES } from './pace.ts';
 import type { QueuedFrame, Stream } from './stream.ts';
+import { Turns } from './turns.ts';
 
 /** Payload of the frames of an extent, bytes. Each then fills one TLS record. */
-const RECORD_PAYLOAD = PAYLOAD_MAX - FRAME_HEADER_BYTES;
+const RECORD_PAYLOAD = RECORD_BYTES - FRAME_HEADER_BYTES;
 
 type OnSent = (stream: Stream, frame: OutgoingFrame, length: number) => void;
 
@@ -32,7 +36,7 @@ interface Run {
 }
 
 /**
- * Sends the frames of a connection, within its flow-control windows (RFC 9113 §5.2). Streams take turns. Only one write
+ * Sends the frames of a connection, within its flow-control windows (RFC 9113 §5.2). Only one write
  * is in progress at a time, so a client that does not read occupies only one buffer.
  */
 export class Sender {
@@ -40,19 +44,22 @@ export class Sender {
   window = DEFAULT_WINDOW;
   /** Whether the next header block must acknowledge a table size (RFC 7541 §4.2). */
   owesTableSize = false;
-  readonly #socket: Writable;
+  readonly #socket: Socket;
+  readonly #clock: Clock;
   readonly #onSent: OnSent;
   /** The frames of the next write. */
   #frames: OutgoingFrame[] = [];
-  /** Streams with a queue, in the order of their turns. */
-  #waiting: Stream[] = [];
+  readonly #turns = new Turns();
+  /** Only connections with priorities need one. */
+  #pace: Pace | undefined;
   #isWriting = false;
   #isEnding = false;
   #scheduled: NodeJS.Immediate | undefined;
 
   /** @param onSent called for each frame or header block that leaves the queue of a stream */
-  constructor(socket: Writable, onSent: OnSent) {
+  constructor(socket: Socket, clock: Clock, onSent: OnSent) {
     this.#socket = socket;
+    this.#clock = clock;
     this.#onSent = onSent;
   }
 
@@ -61,19 +68,28 @@ export class Sender {
     return this.#frames.length;
   }
 
+  get followsPriorities(): boolean {
+    return this.#turns.followsPriorities;
+  }
+
+  followPriorities(): void {
+    this.#turns.followsPriorities = true;
+    this.#pace ??= new Pace(this.#socket, this.#clock);
+  }
+
   /** Adds a frame that overtakes the queues of all streams. */
   control(frame: OutgoingFrame): void {
     if (!this.#isEnding) this.#frames.push(frame);
   }
 
   enqueue(stream: Stream, frame: QueuedFrame): void {
-    if (stream.queue.push(frame) === 1) this.#waiting.push(stream);
+    if (stream.queue.push(frame) === 1) this.#turns.add(stream);
   }
 
   discard(stream: Stream): void {
     if (stream.queue.length === 0) return;
     for (const { transit } of stream.queue.splice(0)) transit?.end();
-    this.#waiting = this.#waiting.filter((other) => other !== stream);
+    this.#turns.remove(stream);
   }
 
   /** Makes the next write the last one. */
@@ -98,6 +114,7 @@ export class Sender {
       this.#isWriting = true;
       let size = run ? run.length + FRAME_HEADER_BYTES * Math.ceil(run.length / RECORD_PAYLOAD) : 0;
       for (const frame of frames) size += sizeOf(frame);
+      this.#pace?.wrote(size);
       const fill = (bytes: Buffer) => {
         const at = serialize(frames, bytes);
         return run ? this.#addRun(run, bytes, at) : at;
@@ -115,20 +132,25 @@ export class Sender {
 
   /** Moves frames from the queues to the next write, until that is full or it is the turn of an extent. */
   #takeTurns(): Run | undefined {
-    if (this.#waiting.length === 0) return undefined;
+    if (this.#turns.isEmpty) return undefined;
+    const most = this.#pace?.nextWrite() ?? UINT31_MAX;
     const blocked: Stream[] = [];
     let run: Run | undefined;
-    for (let bytes = 0; !run && fitsOneWrite(this.#socket, bytes + PAYLOAD_MAX); ) {
-      const stream = this.#waiting.shift();
+    for (
+      let bytes = 0;
+      !run && bytes + FRAME_HEADER_BYTES < most && fitsOneWrite(this.#socket, bytes + PAYLOAD_MAX);
+    ) {
+      const stream = this.#turns.take();
       const first = stream?.queue[0];
       if (!stream || !first) break;
       if (first.transit) {
-        const room = (writeBytesOf(this.#socket) / PAYLOAD_MAX) * RECORD_PAYLOAD - bytes;
+        const length = Math.min(most, writeBytesOf(this.#socket));
+        const room = Math.max(1, length - FRAME_HEADER_BYTES * Math.ceil(length / RECORD_BYTES) - bytes);
         run = this.#runOf(stream, first, first.transit, room);
         if (!run) blocked.push(stream);
         continue;
       }
-      const frame = this.#next(stream);
+      const frame = this.#next(stream, most - bytes - FRAME_HEADER_BYTES);
       if (!frame) {
         blocked.push(stream);
         continue;
@@ -136,10 +158,10 @@ export class Sender {
       if (frame.type === TYPE.headers) this.#addHeaders(frame);
       else this.#frames.push(frame);
       bytes += sizeOf(frame);
-      if (stream.queue.length > 0) this.#waiting.push(stream);
+      this.#turns.sent(stream, frame.payload.length);
       this.#onSent(stream, frame, frame.payload.length);
     }
-    if (blocked.length > 0) this.#waiting.unshift(...blocked);
+    if (blocked.length > 0) this.#turns.restore(blocked);
     return run;
   }
 
@@ -170,19 +192,19 @@ export class Sender {
     stream.sendWindow -= length;
     this.window -= length;
     if (isLast) stream.queue.shift();
-    if (stream.queue.length > 0) this.#waiting.push(stream);
+    this.#turns.sent(stream, length);
     if (isLast) transit.end();
     this.#onSent(stream, isLast ? frame : frameOf(TYPE.data, 0, stream.id), length);
     return at;
   }
 
-  /** Takes as much from the start of a queue as one frame and the windows allow. */
-  #next(stream: Stream): OutgoingFrame | undefined {
+  /** Takes as much from the start of a queue as one frame, the write and the windows allow. */
+  #next(stream: Stream, room: number): OutgoingFrame | undefined {
     const { queue, id } = stream;
     const first = queue[0];
     if (first?.type !== TYPE.data || first.payload.length === 0) return queue.shift();
     const { flags, payload } = first;
-    const length = Math.min(payload.length, PAYLOAD_MAX, stream.sendWindow, this.window);
+    const length = Math.min(payload.length, room, PAYLOAD_MAX, stream.sendWindow, this.window);
     if (length <= 0) return undefined;
     stream.sendWindow -= length;
     this.window -= length;

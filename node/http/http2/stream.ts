@@ -1,5 +1,6 @@
 import type { Transit } from '../messages/transit.ts';
 import type { OutgoingFrame } from './frames.ts';
+import { DEFAULT_PRIORITY, type Priority } from './priorities.ts';
 import type { RequestBody } from './request-body.ts';
 
 /** Writes a response piece by piece. */
@@ -30,6 +31,12 @@ export class Stream {
   readonly queue: QueuedFrame[] = [];
   /** Number of consecutive checks that found the response waiting for the client. */
   stalls = 0;
+  priority: Priority = DEFAULT_PRIORITY;
+  sentBytes = 0;
+  /** The bytes that the connection had sent when this stream began to wait for its turn. */
+  queuedAt = 0;
+  /** Whether the response has once waited too long for more urgent ones. */
+  isOverdue = false;
 
   constructor(id: number, sendWindow: number) {
     this.id = id;

@@ -1,9 +1,10 @@
 import type { Socket } from 'node:net';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { PIECE_BYTES } from '../../../protocol/core/ports/extents.ts';
 import { whoContinues } from '../messages/expectation.ts';
 import type { FastRequest, Receive } from '../messages/fast-request.ts';
-import { HEADER_BYTES_MAX, type HttpRequest, problemDetails } from '../messages/messages.ts';
+import { HEADER_BYTES_MAX, type HttpRequest, problemDetails, revealsProxy } from '../messages/messages.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
 import type { Refused, SlowPath } from '../messages/served-connection.ts';
 import type { Timeouts } from '../messages/timeouts.ts';
@@ -25,6 +26,7 @@ import {
   windowUpdateFrame,
 } from './frames.ts';
 import { HeaderDecoder } from './hpack.ts';
+import { LEAST_URGENT, type Priority, readChromiumUrgency, readPriority } from './priorities.ts';
 import { RequestBody } from './request-body.ts';
 import { Http2Response } from './response.ts';
 import type { Sender } from './sender.ts';
@@ -37,6 +39,8 @@ const IGNORED_MAX = 256;
  * and no quota counts them.
  */
 const UNSENT_HITS_MAX = 1024 * 1024;
+/** Each step of urgency adds room for the largest hit, so that a style sheet does not wait for images. */
+const UNSENT_HITS_STEP = PIECE_BYTES;
 /** Number of checks for stalled responses within the idle timeout. */
 const STALL_CHECKS = 4;
 
@@ -55,6 +59,7 @@ export interface Http2Deps {
   readonly resets: NetworkResets;
   /** Returns the client network of an address, or `undefined` if the address may stand for all clients. */
   readonly networkOf: (address: string) => string | undefined;
+  readonly isFront: (address: string) => boolean;
   readonly refused: Refused;
 }
 
@@ -81,6 +86,11 @@ export class Http2Streams {
   readonly #ignored = new BoundedMap<number, true>(IGNORED_MAX);
   /** Requests that wait because of `UNSENT_HITS_MAX`, oldest first. */
   readonly #deferred = new Map<Stream, FastRequest>();
+  #deferredCheck: NodeJS.Immediate | undefined;
+  /** Priorities that have arrived before their requests. */
+  #earlyPriorities: BoundedMap<number, Priority> | undefined;
+  /** Whether a proxy sends the requests of many people. One of them could then delay the others by claiming urgency. */
+  #isShared: boolean | undefined;
   #unsentHitBytes = 0;
   #lastSeen = 0;
   #initialWindow = DEFAULT_WINDOW;
@@ -151,6 +161,23 @@ export class Http2Streams {
     else if (stream.sendWindow > UINT31_MAX) this.#reject(id, ERROR.flowControl);
   }
 
+  onPriority(id: number, payload: Buffer): void {
+    const stream = this.#open.get(id);
+    const urgency = readChromiumUrgency(payload);
+    if (stream && urgency !== undefined && this.#host.sender.followsPriorities)
+      this.#prioritize(stream, { ...stream.priority, urgency });
+  }
+
+  onPriorityUpdate(id: number, value: string): void {
+    ensure(id % 2 === 1, ERROR.protocol, 'PRIORITY_UPDATE names no stream of the client');
+    const stream = this.#open.get(id);
+    if (stream) this.#prioritize(stream, readPriority(value));
+    else if (id > this.#lastSeen) {
+      this.#earlyPriorities ??= new BoundedMap(this.#deps.limits.streams.max);
+      this.#earlyPriorities.set(id, readPriority(value));
+    }
+  }
+
   setInitialWindow(bytes: number): void {
     for (const stream of this.#open.values()) {
       stream.sendWindow += bytes - this.#initialWindow;
@@ -178,6 +205,8 @@ export class Http2Streams {
       this.#cancelCheck = undefined;
       for (const stream of this.#open.values()) {
         stream.stalls = stream.queue.length > 0 ? stream.stalls + 1 : 0;
+        // On a very slow link, a response must get its turn before it would be taken for stalled.
+        stream.isOverdue ||= stream.stalls > 1 || this.#deferred.has(stream);
         if (stream.stalls <= STALL_CHECKS) continue;
         timeouts.idle.reject();
         this.#reset(stream.id, ERROR.cancel);
@@ -222,7 +251,19 @@ export class Http2Streams {
       return;
     }
     const { method, url, length } = head;
-    this.#serve(this.#accept(id, flags, length), { method, url, rawHeaders, httpVersionMajor: 2 });
+    const request: FastRequest = { method, url, rawHeaders, httpVersionMajor: 2 };
+    const stream = this.#accept(id, flags, length);
+    this.#isShared ??= this.#deps.isFront(this.#host.socket.remoteAddress ?? '') || revealsProxy(request);
+    const priority = this.#earlyPriorities?.get(id) ?? head.priority;
+    if (priority) this.#prioritize(stream, priority);
+    this.#serve(stream, request);
+  }
+
+  #prioritize(stream: Stream, priority: Priority): void {
+    if (this.#isShared !== false) return;
+    stream.priority = priority;
+    this.#host.sender.followPriorities();
+    this.#serveDeferredSoon();
   }
 
   #onTrailers(id: number, flags: number, fields: readonly string[] | undefined): void {
@@ -239,9 +280,16 @@ export class Http2Streams {
 
   #serve(stream: Stream, request: FastRequest): void {
     if (stream.body || request.method !== 'GET') this.#pass(stream, request);
-    else if (this.#unsentHitBytes >= UNSENT_HITS_MAX || this.#deferred.size > 0)
+    else if (this.#deferred.size === 0 && this.#hasRoomFor(stream)) this.#lookUp(stream, request);
+    else {
       this.#deferred.set(stream, request);
-    else this.#lookUp(stream, request);
+      this.#serveDeferredSoon();
+    }
+  }
+
+  #hasRoomFor({ priority, isOverdue }: Stream): boolean {
+    const steps = this.#host.sender.followsPriorities ? LEAST_URGENT - (isOverdue ? 0 : priority.urgency) : 0;
+    return this.#unsentHitBytes < UNSENT_HITS_MAX + steps * UNSENT_HITS_STEP;
   }
 
   #lookUp(stream: Stream, request: FastRequest): void {
@@ -250,10 +298,16 @@ export class Http2Streams {
     else this.#pass(stream, request, received);
   }
 
+  /** The sender may be going through its queues now. */
+  #serveDeferredSoon(): void {
+    if (this.#deferred.size > 0) this.#deferredCheck ??= setImmediate(() => this.#serveDeferred());
+  }
+
   #serveDeferred(): void {
+    this.#deferredCheck = undefined;
     try {
       for (const [stream, request] of this.#deferred) {
-        if (this.#unsentHitBytes >= UNSENT_HITS_MAX) break;
+        if (!this.#hasRoomFor(stream)) continue;
         this.#deferred.delete(stream);
         this.#lookUp(stream, request);
       }
@@ -321,8 +375,7 @@ export class Http2Streams {
 
   #remove(stream: Stream): void {
     this.#release(stream);
-    // The sender may be going through its queues now.
-    if (this.#deferred.size > 0) setImmediate(() => this.#serveDeferred());
+    this.#serveDeferredSoon();
     if (this.size === 0) this.#host.emptied();
   }
 

@@ -52,6 +52,7 @@ export class FastPath {
       receive,
       resets: new NetworkResets(clock, limits.resets),
       networkOf,
+      isFront,
     };
   }
 

@@ -110,6 +110,12 @@ export function headerOf({ rawHeaders }: Pick<RequestHead, 'rawHeaders'>, name: 
 export const hostOf = (head: Pick<RequestHead, 'rawHeaders'>): string =>
   headerOf(head, 'host') ?? headerOf(head, ':authority') ?? '';
 
+/** Headers that reveal a proxy, even if `http.trusted` does not name it. */
+const OF_PROXIES = ['via', 'forwarded', 'x-forwarded-for', 'x-real-ip'];
+
+export const revealsProxy = (head: Pick<RequestHead, 'rawHeaders'>): boolean =>
+  OF_PROXIES.some((name) => headerOf(head, name) !== undefined);
+
 /** Whether a request has a body, with any method. */
 export function hasBody(message: Pick<HttpRequest, 'pipe' | 'rawHeaders' | 'stream'>): boolean {
   if (!message.pipe) return false;

@@ -25,6 +25,7 @@ import {
   PRIORITIZED,
   ping,
   post,
+  priorityUpdate,
   RawClient,
   type Received,
   RST_STREAM,
@@ -54,6 +55,7 @@ const FRAMES = [
   ...BLOCKS.map((block, n) => frame(HEADERS, WHOLE, 17 + 2 * n, block)),
   ...[
     cancel(9),
+    priorityUpdate(7, 'u=1, i'),
     grant(3, 9),
     grant(3, 0),
     grant(0, 30_000),

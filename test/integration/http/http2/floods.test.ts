@@ -17,6 +17,7 @@ import {
   PRIORITY,
   ping,
   post,
+  priorityUpdate,
   SETTINGS,
   string,
 } from './raw-client.ts';
@@ -51,6 +52,7 @@ const FLOODS: Record<string, () => Buffer> = {
   'PING (CVE-2019-9512)': () => many(() => ping()),
   'SETTINGS (CVE-2019-9515)': () => many(() => frame(SETTINGS, 0, 0)),
   'long SETTINGS (CVE-2020-11080)': () => frame(SETTINGS, 0, 0, Buffer.alloc(14_400)),
+  PRIORITY_UPDATE: () => many((id) => priorityUpdate(id, `u=${id}`)),
   'PRIORITY (CVE-2019-9513)': () => many((id) => frame(PRIORITY, 0, id, Buffer.alloc(5))),
   'empty DATA (CVE-2019-9518)': () =>
     join(

@@ -6,7 +6,7 @@ import { HeaderDecoder } from '../../../../node/http/http2/hpack.ts';
 /** Builds and reads HTTP/2 frames, valid or not. It shares no framing code with the server. */
 
 export const [DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS] = [0, 1, 2, 3, 4];
-export const [PUSH_PROMISE, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION] = [5, 6, 7, 8, 9];
+export const [PUSH_PROMISE, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION, PRIORITY_UPDATE] = [5, 6, 7, 8, 9, 16];
 export const [ACK, END_STREAM, END_HEADERS, PADDED, PRIORITIZED] = [1, 1, 4, 8, 32];
 export const WHOLE = END_STREAM | END_HEADERS;
 export const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
@@ -43,6 +43,8 @@ export const setting = (key: number, value: number) => frame(SETTINGS, 0, 0, [0,
 export const initialWindow = (bytes: number) => setting(4, bytes);
 export const grant = (id: number, bytes: number) => frame(WINDOW_UPDATE, 0, id, u32(bytes));
 export const cancel = (id: number) => frame(RST_STREAM, 0, id, u32(constants.NGHTTP2_CANCEL));
+export const priorityUpdate = (id: number, value: string) =>
+  frame(PRIORITY_UPDATE, 0, 0, u32(id), Buffer.from(value));
 export const ping = (flags = 0) => frame(PING, flags, 0, Buffer.from('12345678'));
 export const GREETING = join(PREFACE, frame(SETTINGS, 0, 0));
 

@@ -6,6 +6,7 @@ import { PreparedResponse } from '../../../../node/http/messages/prepared-respon
 import { CountingMetrics, StepClock } from '../../../support/step-clock.ts';
 
 export const IDLE_MS = 60_000;
+export const FRONT = '203.0.113.80';
 
 /** Returns the body of `/hit/SIZE` or `/miss/SIZE`. */
 export const bodyOf = (path: string): Buffer =>
@@ -31,7 +32,7 @@ export class Site {
       metrics,
       refused,
       slowPath: this.slowPath,
-      isFront: () => false,
+      isFront: (address) => address === FRONT,
       receive: (request) => {
         return request.url.startsWith('/hit')
           ? new PreparedResponse(200, [], bodyOf(request.url))
