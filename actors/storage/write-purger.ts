@@ -32,6 +32,9 @@ const LAST_PURGES_MAX = 64;
 const TICK_MS = 500;
 /** Longest delay of the response to a write, real ms. */
 const WAIT_MS = 1_000;
+/** Longest wait for a peer to take the reports: at shutdown, and before uploaded files are replicated, real ms. */
+const CLOSE_MS = 1_000;
+const REPORT_MS = 3_000;
 /** A replica that is announced this soon after a write is probably older, real ms. */
 const ANNOUNCEMENT_MS = 1_000;
 
@@ -93,12 +96,20 @@ export class WritePurger {
     await Promise.race([Promise.all(issued), late.promise]).finally(cancel);
   }
 
+  /**
+   * Resolves when the peers know of the writes so far. A peer cannot tell how long a report was delayed, so it may purge
+   * a response that was fetched after the write, but before the report. Never rejects.
+   */
+  reported(): Promise<void> {
+    return this.#reports.flush(REPORT_MS);
+  }
+
   /** Issues the purges that still wait, because they would be lost. */
   async close(): Promise<void> {
     const { purges } = this.#deps;
     this.#isClosed = true;
     this.#cancelTick?.();
-    await Promise.all([...this.#issuing.values(), this.#reports.close()]);
+    await Promise.all([...this.#issuing.values(), this.#reports.flush(CLOSE_MS)]);
     const due = purges.writes.due();
     const sites = purges.writes.overflowed();
     for (const [at, write] of due.entries()) {

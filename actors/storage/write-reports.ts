@@ -19,8 +19,6 @@ import type { MissedWrites } from './missed-writes.ts';
 import type { ReplicaStore } from './replicas.ts';
 
 const CALL_DEADLINE_MS = 10_000;
-/** Longest delay of a shutdown, real ms. */
-const CLOSE_MS = 1_000;
 /** Rate at which the writes of one peer may concern stored responses, so that it cannot empty the store at once. */
 const STORED_RATE = { perSecond: 1_000, burst: 50_000 };
 /** Concurrent reads and deletions, which share their fsyncs. */
@@ -91,10 +89,11 @@ export class WriteReports {
         );
   }
 
-  async close(): Promise<void> {
+  /** Resolves when the connected peers have heard of all writes so far, or after `withinMs`. Never rejects. */
+  async flush(withinMs: number): Promise<void> {
     if (this.isIdle) return;
     this.send();
-    await atMost(this.#deps.clock, CLOSE_MS, Promise.all(this.#sending.values()));
+    await atMost(this.#deps.clock, withinMs, Promise.all(this.#sending.values()));
   }
 
   async #sendTo(peer: PopId): Promise<void> {

@@ -70,7 +70,11 @@ export function createEdge(
     watchdog: puller.watchdog,
   });
   const sampler = new Sampler(COUNTED_PER_SECOND, () => random.float());
-  const indexUses = new IndexUses(clock, () => pop.actors().watcher);
+  const indexUses = new IndexUses(
+    clock,
+    () => pop.actors().watcher,
+    () => pop.writes.reported(),
+  );
   const logLifetimes = lifetimeLogger(log);
   const settings = { ...edgeOptions(config, name), geoDatabase: config.geo.database };
   const edge: Edge = new Edge(settings, {

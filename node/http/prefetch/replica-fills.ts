@@ -77,11 +77,16 @@ export class ReplicaFills {
     const ofClients = repeated.fieldsForReplication(site, name.key, isHttps, options.clientHeaders);
     const fields = this.#selecting(isHttps, ofClients, usual ?? [], options);
     const outgoing = backgroundRequest(via, site, name, fields, { isNamed: isAnnounced });
+    const held = lookup.select(outgoing.resolved, outgoing.lines, replicas);
+    // A client or a child may have fetched the response since the caller has looked for it.
+    const isFresh = held?.validity === 'valid' && held.stored.fresh(deps.demand.now());
     // After a soft purge, revalidation avoids downloading the body again.
-    const held = lookup.select(outgoing.resolved, outgoing.lines, replicas)?.stored;
-    const replica = await fills.complete(
-      fillFor(purpose, outgoing, { ...details, stored: held, isSliced: isSizeOfHead(bytes) }),
-    );
+    const request = fillFor(purpose, outgoing, {
+      ...details,
+      stored: held?.stored,
+      isSliced: isSizeOfHead(bytes),
+    });
+    const replica = isFresh ? held.stored.replica : await fills.complete(request);
     const stored = replica && this.#context.stored(replica, site);
     // Clients would wait for the origin all the same.
     if (!stored || (stored.lifetimeMs === 0 && !isAnnounced)) return undefined;

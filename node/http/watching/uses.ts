@@ -21,13 +21,16 @@ type Watcher = Pick<ActorRef<WatcherMessage>, 'tell' | 'notify'>;
 export class IndexUses {
   readonly #clock: Clock;
   readonly #watcher: () => Watcher;
+  readonly #writesReported: () => Promise<void>;
   /** When the use of a URL, and of an index with a scheme, is reported again, monotonic ms. */
   readonly #seen = new WeakMap<Resolved, number>();
   readonly #reported = new BoundedMap<string, number>(REPORTED_MAX);
 
-  constructor(clock: Clock, watcher: () => Watcher) {
+  /** See `WritePurger.reported` for `writesReported`. */
+  constructor(clock: Clock, watcher: () => Watcher, writesReported: () => Promise<void>) {
     this.#clock = clock;
     this.#watcher = watcher;
+    this.#writesReported = writesReported;
   }
 
   /** Learns indexes, host names and uploads from a response that a client of a site with `watch` received. */
@@ -36,7 +39,8 @@ export class IndexUses {
     const isHttps = request.secure;
     if (request.method === 'PUT') {
       const { site, key } = resolved;
-      if (isWatched(site, key)) this.#watcher().notify({ type: 'uploaded', key, isHttps });
+      if (isWatched(site, key))
+        void this.#writesReported().then(() => this.#watcher().notify({ type: 'uploaded', key, isHttps }));
       return;
     }
     const now = this.#clock.monotonic();

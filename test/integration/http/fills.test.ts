@@ -164,6 +164,17 @@ describe('Proactive replication', () => {
     expect(under.blobs.usage().diskBytes).toBe(0);
   });
 
+  it('asks nothing for a response that a client has fetched in the meantime', async () => {
+    await begin(
+      (_message, response) => void response.writeHead(200, { 'cache-control': 'max-age=60' }).end('body'),
+    );
+    await get('/a');
+    await expect.poll(() => held('/a').length).toBe(1);
+    await get('/a');
+    expect(await copy('/a')).toMatchObject({ source: 'client', size: 4 });
+    expect(origin.seen).toHaveLength(1);
+  });
+
   it('revalidates a soft-purged response instead of refetching it', async () => {
     await begin((message, response) => {
       const known = message.headers['if-none-match'] === '"v1"';

@@ -252,7 +252,7 @@ describe('A watched index of indexes', () => {
     expect((await world.watched(0))[0]?.failure?.message).toContain('does not have the hash');
   });
 
-  it('copies all that an upload names, and then checks the tag without pulling it', async () => {
+  it('copies all that an upload names once, although its reports are late, and then checks the tag without pulling it', async () => {
     const descriptor = (body: string) => ({ digest: `sha256:${sha256(body)}`, size: body.length });
     const image = JSON.stringify({
       schemaVersion: 2,
@@ -274,12 +274,16 @@ describe('A watched index of indexes', () => {
       { watch: ['/v2/*/manifests/*', '!*/sha256:*'], watchInterval: 10_000 },
       files,
     );
-    await world.get(1, '/v2/a/manifests/v1', { method: 'PUT', headers: ['content-length', '2'], body: '{}' });
-    await world.pass(15);
+    world.delayCalls(1, 'writes', 2_000);
+    for (const path of [...paths, 'manifests/v1'])
+      await world.get(1, `/v2/a/${path}`, { method: 'PUT', headers: ['content-length', '2'], body: '{}' });
+    await world.pass(18);
     const ofTag = world.seen.filter(({ path }) => path.endsWith('v1'));
     expect(ofTag.map(({ method }) => method)).toEqual(['PUT', 'GET', 'HEAD']);
     for (const path of paths)
       expect(await world.everywhere(`/v2/a/${path}`, { headers: ['accept-encoding', 'gzip'] })).toEqual(HITS);
+    const ofBlobs = world.seen.filter(({ path }) => path.includes('/blobs/'));
+    expect(ofBlobs.map(({ method }) => method)).toEqual(['PUT', 'PUT', 'GET', 'GET']);
   });
 });
 

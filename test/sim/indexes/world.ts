@@ -149,6 +149,17 @@ export class Publisher {
     void actors.notices.ask<unknown>((reply) => ({ type: 'issue', request, reply }), 5_000);
   }
 
+  /** Delays the calls of a PoP in one protocol, as a busy receiver would. */
+  delayCalls(pop: number, name: string, ms: number): void {
+    const streams = this.pops[pop]?.running?.network?.streams;
+    if (!streams) throw new Error(`PoP ${pop} is not running`);
+    const call = streams.call.bind(streams);
+    streams.call = async (peer, protocol, ...rest) => {
+      if (protocol.name === name) await new Promise<void>((resolve) => void this.#clock.after(ms, resolve));
+      return call(peer, protocol, ...rest);
+    };
+  }
+
   /** Returns the indexes that a PoP knows. */
   watched(pop: number): Promise<WatchState[]> {
     return this.pops[pop]!.running!.actors.watcher.ask((reply) => ({ type: 'list', reply }), 5_000);

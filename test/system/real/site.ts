@@ -124,9 +124,12 @@ export class Site {
     visitor.route = { ...visitor.route, port: httpPortOf(this.cluster.pops[pop]) };
   }
 
-  /** Returns the number of fetches that the PoPs have repeated by chance: in an audit, or because a peer was late. */
+  /** Returns the number of fetches that the PoPs have repeated by chance: in an audit, or because a peer or parent was late. */
   repeats(): Promise<number> {
-    return totalOf(this.cluster.pops, /^audits_total\{|^pull_failures_total\{.*"PEER_TIMEOUT"/);
+    return totalOf(
+      this.cluster.pops,
+      /^audits_total\{|^(pull_failures|shielded_requests)_total\{.*"PEER_TIMEOUT"/,
+    );
   }
 
   /**
