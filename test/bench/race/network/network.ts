@@ -68,6 +68,8 @@ function createSite(site: number): Namespace {
     sysctl('ip_local_port_range', '32768 60999');
     ip(
       'link set dev lo up',
+      // An IPv6 address would appear a second later, and Chromium then aborts its requests.
+      'link set dev eth0 addrgenmode none',
       'link set dev eth0 up',
       `address add ${addressOf(site)}/24 dev eth0`,
       `route add 10.0.0.0/8 via ${gatewayOf(site)} congctl bbr`,
