@@ -18,6 +18,7 @@ import type { OnServed, RequestRecorder } from './cache/observation.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
 import { Checks } from './checks/checks.ts';
 import type { Children, ChildrenDeps } from './cluster/parents/children.ts';
+import { prepareForm } from './delivery/compression.ts';
 import { Delivery } from './delivery/delivery.ts';
 import { Encodings } from './delivery/encodings.ts';
 import { Exchanges } from './exchanges.ts';
@@ -51,7 +52,7 @@ export interface EdgeCore {
   readonly lookup: Lookup;
   readonly clients: Clients;
   readonly quotas: Quotas;
-  readonly encoded: FindEncoded;
+  readonly encodings: Encodings;
   readonly handle: Edge['handle'];
   readonly observe: OnServed;
   readonly seen: SeenRequests;
@@ -111,7 +112,11 @@ export class Edge {
     this.replication = new ReplicaFills(context, { ...this.#ahead, lookup, fills });
     this.listedFiles = new ListedFiles(context, { lookup, fills, scheme: this.#ahead.scheme });
     const encodings = new Encodings(deps);
-    const encoded: FindEncoded = ({ content }, coding) => encodings.get(content, coding);
+    const encoded: FindEncoded = (replica, form) => encodings.get(replica, form);
+    fills.onStored = ({ resolved, lines, isForChild }, replica) => {
+      if (!isForChild && resolved.effectiveRules.settings.compress)
+        prepareForm(context, encodings, context.stored(replica), lines('accept-encoding'));
+    };
     const checks = new Checks(context, fills);
     this.checks = checks;
     const reports = new Reports(context, this.#ahead, checks);
@@ -164,7 +169,7 @@ export class Edge {
       lookup,
       clients,
       quotas: exchanges.quotas,
-      encoded,
+      encodings,
       handle: this.handle,
       observe: reports.served,
       seen: reports.seen,

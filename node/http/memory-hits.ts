@@ -8,15 +8,15 @@ import type { OnServed } from './cache/observation.ts';
 import { hitOn } from './cache/source.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
 import type { Picker } from './checks/picker.ts';
-import { codingOf } from './delivery/compression.ts';
+import { formOf } from './delivery/compression.ts';
 import { PreparedResponses } from './delivery/prepared-responses.ts';
 import { lacksParameters } from './delivery/redirected-query.ts';
 import type { PreparedResponse } from './messages/prepared-response.ts';
-import type { Coding } from './semantics/codings.ts';
+import type { Form } from './semantics/codings.ts';
 import { evaluate, type Precondition } from './semantics/validators.ts';
 
-/** Returns a compressed form of a stored body, if this thread has it. */
-export type FindEncoded = (replica: Replica, coding: Coding) => Uint8Array | undefined;
+/** Returns another form of a stored body, if this thread has it; see `Encodings.get`. */
+export type FindEncoded = (replica: Replica, form: Form) => Uint8Array | undefined;
 
 /** Finds fresh responses in memory without creating a promise. */
 export class MemoryHits {
@@ -59,14 +59,24 @@ export class MemoryHits {
     if (lacksParameters(replica.status, requested.request)) return undefined;
     if (replica.status >= 400 && requested.resolved.effectiveRules.settings.errorPages) return undefined;
     const short = verdict === 'not-modified';
-    const coding = codingOf(requested, stored);
-    const body = short ? undefined : this.#bodyOf(replica, coding);
+    let form = formOf(requested, stored);
+    let encoded = form && form !== stored.coding ? this.#encoded(replica, form) : undefined;
+    if (encoded?.length === 0) {
+      if (form === 'identity') return undefined;
+      [form, encoded] = [stored.coding as Form, undefined];
+    }
+    const isOriginal = !form || form === stored.coding;
+    const body = short
+      ? undefined
+      : isOriginal
+        ? (replica.body ?? deps.blobs.peek(replica.content))
+        : encoded;
     if (!short && (!body || body.length > PIECE_BYTES)) return undefined;
     if (this.#picker.takes(requested, stored, startedAt)) return undefined;
     if (requested.request.rate?.take()) return undefined;
     let response: PreparedResponse;
     try {
-      response = this.#prepared.of(requested, stored, now, body, coding);
+      response = this.#prepared.of(requested, stored, now, body, form);
     } catch (error) {
       void this.#context.lost(replica, error);
       return undefined;
@@ -81,11 +91,6 @@ export class MemoryHits {
       source: hitOn(stored),
     });
     return response;
-  }
-
-  #bodyOf(replica: Replica, coding: Coding | 'identity' = 'identity'): Uint8Array | undefined {
-    if (coding !== 'identity') return this.#encoded(replica, coding);
-    return replica.body ?? this.#context.deps.blobs.peek(replica.content);
   }
 
   #select({ request, resolved }: ResolvedRequest, now: number): StoredResponse | undefined {

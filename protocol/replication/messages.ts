@@ -80,6 +80,8 @@ export interface ReplicaRequest {
   readonly purpose?: 'range' | 'copy' | 'relay' | undefined;
   /** Raises the size up to which the body is sent inline, to at most one chunk. It has no effect in a batch. */
   readonly inlineBytes?: number | undefined;
+  /** Whether an inline body may be compressed. The version of the protocol says so, and no field. */
+  readonly acceptsZstd?: boolean;
 }
 
 /** Whether a replica is older than a request allows. */
@@ -106,6 +108,11 @@ function packRequest(request: ReplicaRequest): unknown[] {
 const packRequest8 = (request: ReplicaRequest): unknown[] => [
   ...packRequest(request),
   request.inlineBytes ?? null,
+];
+
+const packRequest10 = (request: ReplicaRequest): unknown[] => [
+  ...packRequest8(request),
+  request.fetchOnBehalf?.headers ?? null,
 ];
 
 function requestOf(row: v.InferOutput<RequestSchema>): ReplicaRequest {
@@ -143,12 +150,13 @@ function requestOf(row: v.InferOutput<RequestSchema>): ReplicaRequest {
 const requestsCodec = (
   schema: RequestSchema,
   pack: (request: ReplicaRequest) => unknown[],
+  implied?: Partial<ReplicaRequest>,
 ): Codec<readonly ReplicaRequest[]> =>
   messageCodec(
     'replica requests',
     rows(schema, REPLICA_REQUESTS_MAX),
     (requests: readonly ReplicaRequest[]) => requests.map(pack),
-    (list) => list.map(requestOf),
+    (list) => list.map((row) => Object.assign(requestOf(row), implied)),
   );
 
 /** Whether a response may be replicated to other PoPs. One that sets a cookie may be meant for a single client. */
@@ -194,7 +202,10 @@ export interface OfferedReplica {
   readonly sentAt: number;
   readonly replica: Omit<Replica, 'source' | 'key16'>;
   readonly chunks: readonly BlobHash[];
-  /** The content itself, if it is small enough for the request, else the token to fetch it with. */
+  /**
+   * The content itself, if it is small enough for the request, else the token to fetch it with. On the wire, content that
+   * is shorter than the size of its replica is compressed with zstd.
+   */
   readonly body: Uint8Array | string;
   /** PoPs that are fetching the same blob from the sender, and can serve the chunks that they already have. */
   readonly receivers: readonly PopId[];
@@ -331,15 +342,16 @@ const REPLICA_PROTOCOL_9 = streamProtocol({
 const REPLICA_PROTOCOL_10 = {
   ...REPLICA_PROTOCOL_9,
   id: '/presage/replica/10',
-  request: requestsCodec(requestSchema, (request) => [
-    ...packRequest8(request),
-    request.fetchOnBehalf?.headers ?? null,
-  ]),
+  request: requestsCodec(requestSchema, packRequest10),
   reply: repliesCodec(REPLICA_OFFER, true),
 };
 
-/** Has the messages of version 10. A PoP that speaks it offers only replicas that satisfy edition 3 of `SHARING_RULES`. */
-const REPLICA_PROTOCOL_11 = { ...REPLICA_PROTOCOL_10, id: '/presage/replica/11' };
+/** Compresses inline bodies. A PoP that speaks it offers only replicas that satisfy edition 3 of `SHARING_RULES`. */
+const REPLICA_PROTOCOL_11 = {
+  ...REPLICA_PROTOCOL_10,
+  id: '/presage/replica/11',
+  request: requestsCodec(requestSchema, packRequest10, { acceptsZstd: true }),
+};
 
 /** Returns the edition of `SHARING_RULES` that the offers of a PoP satisfy. */
 export const sharingRulesOf = (speaks: (protocol: typeof REPLICA_PROTOCOL_9) => boolean): number =>

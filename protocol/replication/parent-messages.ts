@@ -71,7 +71,7 @@ export interface ParentHead {
 type Notice = ParentHead | { readonly kind: 'sources'; readonly pops: readonly PopId[] };
 
 /** What a parent sends before its reply. A piece without bytes is a heartbeat. */
-export type ParentPart = Notice | Uint8Array;
+export type ParentPart = Notice | Uint8Array | { readonly kind: 'zstd'; readonly piece: Uint8Array };
 
 /** The trailers of a complete response, or why there is none. */
 export type ParentEnd = Fields | Discarded;
@@ -111,13 +111,21 @@ export const PARENT_NOTICE = messageCodec(
 
 /** Precedes a piece of a body. No MessagePack message begins with this byte, and decoding one would copy the piece. */
 const PIECE = Uint8Array.of(0xc1);
+/** Precedes a piece that is compressed for the transport. It is MessagePack's nil, and notices are arrays. */
+const ZSTD_PIECE = Uint8Array.of(0xc0);
 
-export const encodePart = (part: ParentPart): readonly Uint8Array[] =>
-  part instanceof Uint8Array ? [PIECE, part] : [PARENT_NOTICE.encode(part)];
+export function encodePart(part: ParentPart): readonly Uint8Array[] {
+  if (part instanceof Uint8Array) return [PIECE, part];
+  return part.kind === 'zstd' ? [ZSTD_PIECE, part.piece] : [PARENT_NOTICE.encode(part)];
+}
 
 /** Throws `WIRE_*`. */
-export const decodePart = (bytes: Uint8Array): ParentPart =>
-  bytes[0] === PIECE[0] ? bytes.subarray(1) : PARENT_NOTICE.decode(bytes);
+export function decodePart(bytes: Uint8Array): ParentPart {
+  if (bytes[0] === PIECE[0]) return bytes.subarray(1);
+  return bytes[0] === ZSTD_PIECE[0]
+    ? { kind: 'zstd', piece: bytes.subarray(1) }
+    : PARENT_NOTICE.decode(bytes);
+}
 
 const requestSchema = v.strictTuple([
   text(KEY_MAX, 1),

@@ -8,6 +8,7 @@ import { isPreflight } from '../../../protocol/sites/cors.ts';
 import { NO_RULES } from '../../../protocol/sites/effective-rules.ts';
 import { PURGE_METHODS } from '../http1/purge-methods.ts';
 import { type ClientSocket, type HttpRequest, hasBody, type OwnResponse } from '../messages/messages.ts';
+import { ownEntryPattern } from '../semantics/loops.ts';
 import { type Harmless, harmlessHeaders } from '../semantics/request-fields.ts';
 import { dropsOnlySignature } from '../semantics/signatures.ts';
 import { admitPrivate } from './access.ts';
@@ -73,14 +74,13 @@ export class Admission {
   readonly #audience: OwnAudience;
   readonly #deps: AdmissionDeps;
   readonly #harmless: Harmless;
-  readonly #ownVia: RegExp;
+  readonly #ownEntry: RegExp;
 
   constructor(options: AdmissionOptions, deps: AdmissionDeps) {
     this.#audience = new OwnAudience(options.name);
     this.#deps = deps;
     this.#harmless = harmlessHeaders(options.harmlessHeaders);
-    const name = options.via.slice(4).replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
-    this.#ownVia = new RegExp(`(?:^|,)\\s*[\\w./]+ ${name}\\s*(?:,|$)`);
+    this.#ownEntry = ownEntryPattern(options.via);
   }
 
   /** Parses a request, finds its client, site and key, and checks access, now or `at` a real Unix ms. Never throws. */
@@ -118,8 +118,8 @@ export class Admission {
     if (REFUSED_METHODS.has(request.method))
       throw new PresageError('HTTP_MALFORMED', 'method not allowed', { status: 405 });
     const resolved = this.#deps.resolver.resolve(request.host, request.target, request.secure);
-    if (request.via !== undefined && this.#ownVia.test(request.via))
-      throw new PresageError('HTTP_MALFORMED', 'forwarding loop: Via already names this PoP', {
+    if (this.#hasLooped(request))
+      throw new PresageError('HTTP_MALFORMED', 'forwarding loop: CDN-Loop or Via already names this PoP', {
         status: 508,
       });
     request.resolved = resolved;
@@ -142,6 +142,10 @@ export class Admission {
     if (resolved.isAmbiguous)
       checkReadings(resolved.site, resolved.name, resolved.path, ruledRequest(admitted));
     return resolved.effectiveRules === NO_RULES ? admitted : withRules(admitted, this.#deps.rates);
+  }
+
+  #hasLooped({ via, cdnLoop }: EdgeRequest): boolean {
+    return (via ?? cdnLoop) !== undefined && this.#ownEntry.test([via, cdnLoop].join());
   }
 
   #whyBypassed(head: Arrived, { site, isAmbiguous }: Resolved): Bypass | undefined {

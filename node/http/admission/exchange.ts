@@ -26,8 +26,6 @@ export interface Admitted extends ResolvedRequest {
 
 /** Describes a request that another PoP has left to this one, as its parent. */
 export interface Child extends Pick<ChildRequest, 'isBackground' | 'stripped'> {
-  /** The value of Via for the origin. */
-  readonly via: string;
   /** Called before the response includes bytes of a stored slice. */
   reads(replica: Replica): void;
   /** Called when the response reaches a slice. */

@@ -13,9 +13,13 @@ import { addressText, senderAddress } from '../../platform/address.ts';
 import type { RequestHead } from '../messages/messages.ts';
 import { headerOf } from '../messages/messages.ts';
 import { clientHeadersOf } from '../semantics/client-headers.ts';
-import { CODINGS, type Coding } from '../semantics/codings.ts';
+import type { Form } from '../semantics/codings.ts';
+import { CODINGS } from '../semantics/codings.ts';
 import { Directives } from '../semantics/directives.ts';
 import { endToEnd, type Fields } from '../semantics/fields.ts';
+import { LOOP_FIELD } from '../semantics/loops.ts';
+import { namedHashOf } from '../semantics/named-content.ts';
+import { namesText } from '../semantics/offered-codings.ts';
 import {
   ADDRESS_FIELD,
   type Harmless,
@@ -97,6 +101,7 @@ export class EdgeRequest {
   readonly secure: boolean;
   readonly range: string | undefined;
   readonly via: string | undefined;
+  readonly cdnLoop: string | undefined;
   readonly conditions: Conditions;
   readonly conditional: boolean;
   directives: Directives;
@@ -107,6 +112,10 @@ export class EdgeRequest {
   resolved: Resolved | undefined;
   /** Set if a rule limits the rate of the request. */
   rate: RateTicket | undefined;
+  /** Whether a fill has offered the origin more codings than this client accepts; see `semantics/offered-codings.ts`. */
+  isWidened = false;
+  /** Set if the client must get the bytes that the origin sends for its own Accept-Encoding. */
+  keepsOffer = false;
   readonly #harmless: Harmless;
   readonly #address: string;
   /** The header lines before `key.cookies` was applied. */
@@ -115,7 +124,7 @@ export class EdgeRequest {
   #lane: Lane | undefined;
   #cookies: readonly string[] | undefined;
   #sessionCookies: readonly string[] | undefined;
-  #coding: Coding | 'identity' | undefined;
+  #coding: Form | undefined;
   #unknown: readonly string[] | undefined;
   #crossOrigin: readonly string[] | undefined;
 
@@ -141,6 +150,7 @@ export class EdgeRequest {
       });
     this.range = this.#value('range');
     this.via = this.#value('via');
+    this.cdnLoop = this.#value(LOOP_FIELD);
     this.hasAuthorization = this.#value('authorization') !== undefined;
     const control = this.lines('cache-control');
     const noCache = control.length === 0 && this.#value('pragma')?.toLowerCase().includes('no-cache');
@@ -282,7 +292,7 @@ export class EdgeRequest {
   }
 
   /** The form in which the client wants a compressible response. Ranges and If-Match refer to the original bytes. */
-  get coding(): Coding | 'identity' {
+  get coding(): Form {
     if (this.range !== undefined || this.conditions.ifMatch !== undefined) return 'identity';
     // A rule may have changed the header, or `directives`, for the origin.
     const sent = (name: string) => [headerOf(this.head, name) ?? ''];
@@ -291,6 +301,17 @@ export class EdgeRequest {
         preferredCoding(sent('accept-encoding'), CODINGS)) ||
       'identity';
     return this.#coding;
+  }
+
+  /** Whether the client accepts no coding of a fill, and does not depend on the origin's very bytes and validator. */
+  get takesDecoded(): boolean {
+    const { resolved, range, conditions, directives } = this;
+    if (!resolved || this.keepsOffer || canonicalEncodings(this.#received('accept-encoding')) !== '')
+      return false;
+    if ((range ?? conditions.ifMatch) !== undefined || directives.has('no-transform')) return false;
+    if (this.isVerbatim || resolved.effectiveRules.settings.originAuth || namedHashOf(resolved.key))
+      return false;
+    return namesText(resolved.key) && !/^application\//i.test(this.#value('accept') ?? '');
   }
 
   /** Whether the origin may know the client, by a cookie or by an unknown header such as an API key. */
@@ -341,6 +362,8 @@ export class EdgeRequest {
         return this.#crossOrigin;
       case FACTS.token:
         return this.hasAuthorization ? this.#received('authorization') : NO_LINES;
+      case FACTS.takesDecoded:
+        return this.takesDecoded ? [''] : NO_LINES;
       case FACTS.secret:
         return [Buffer.from(this.resolved?.site.secret ?? []).toString('hex')];
       case FACTS.presetCookies:

@@ -130,6 +130,7 @@ export class PartialResponses {
     const policy = this.#context.cachePolicyOf(resolved, { ...response, status: 200 }, response.receivedAt);
     if (request.lane === 'personal' || whyNotStored(request, policy)) return undefined;
     const headers = storedFields(response, policy.omit).filter(([field]) => !OF_MESSAGE.test(field));
+    if (firstOf(headers, 'accept-ranges') === undefined) headers.push(['accept-ranges', 'bytes']);
     const isPersonal = firstOf(headers, 'set-cookie') !== undefined;
     if (isPersonal || !areStorable(headers) || !tagsFit(surrogateKeysOf(headers))) return undefined;
     return {

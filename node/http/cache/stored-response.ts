@@ -19,10 +19,11 @@ import { actsInOwnName } from '../../../protocol/sites/origins.ts';
 import type { Silence } from '../messages/silence.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { bornAtOf, type CachePolicy, cachePolicyOf, type PolicySettings } from '../semantics/cache-policy.ts';
-import { isCompressible } from '../semantics/codings.ts';
+import { isCompressible, isTransformable } from '../semantics/codings.ts';
 import { formatDate, parseDate } from '../semantics/date.ts';
-import { type Fields, firstOf, linesOf, membersOf } from '../semantics/fields.ts';
+import { codingOf, type Fields, firstOf, linesOf, membersOf } from '../semantics/fields.ts';
 import { type Heuristic, initialAge, type StaleLimits } from '../semantics/freshness.ts';
+import { offerOf, widenedFor } from '../semantics/offered-codings.ts';
 import { type SearchVariance, searchVariance } from '../semantics/search-variance.ts';
 import { clearanceOf } from '../semantics/unkeyed.ts';
 import { mayServeCommon, variantFor } from '../semantics/variants.ts';
@@ -90,6 +91,9 @@ export class StoredResponse {
   /** Set if the replica is only the head of a file. */
   readonly file: SlicedFile | undefined;
   readonly names: readonly string[];
+  /** See `CodedResponse`. */
+  readonly offer: string | undefined;
+  readonly coding: string;
   /** See `particularPart`. */
   readonly isParticular: boolean;
   /** Value of `CLEARED_FIELD`. */
@@ -127,6 +131,7 @@ export class StoredResponse {
   prefetchAt = 0;
   #lastClientHeaders: string | undefined;
   #isCompressible: boolean | undefined;
+  #isTransformable: boolean | undefined;
   /**
    * Whether the rules of `site` would fetch and store it like this. It may stem from an older release, and a request that
    * waits during a change still has the old rules.
@@ -139,6 +144,8 @@ export class StoredResponse {
     this.file = fileOfHead(replica);
     this.isParticular = isParticular(replica.variant);
     const { headers } = replica;
+    this.offer = offerOf(replica.variant);
+    this.coding = codingOf(headers);
     const effectiveRules = effectiveRulesOfKey(site, replica.key);
     const policy = cachePolicyOf(
       this,
@@ -172,8 +179,9 @@ export class StoredResponse {
    * Whether the response matches a request (RFC 9111 §4.1). Either all headers named by Vary match, or the response is
    * in the client's preferred language, which the origin would also choose.
    */
-  selectedBy(lines: RequestLines): boolean {
+  selectedBy(request: RequestLines): boolean {
     if (!this.fitsRules) return false;
+    const lines = widenedFor(this, request);
     if (this.isParticular) return variantFor(lines, this, this.names) === this.replica.variant;
     return this.#matches(lines) && mayServeCommon(lines, this, this.names) && this.#isClearedFor(lines);
   }
@@ -191,6 +199,16 @@ export class StoredResponse {
       preferredLanguage(lines('accept-language')) === this.language &&
       isHttpsVariant(variant) === isHttpsVariant(this.replica.variant)
     );
+  }
+
+  /** See `isTransformable`. Only decoding shows whether a compressed text is too large. */
+  get isTransformable(): boolean {
+    this.#isTransformable ??= !this.file && isTransformable(this.fields, this.replica.size);
+    return this.#isTransformable;
+  }
+
+  set isTransformable(value: boolean) {
+    this.#isTransformable = value;
   }
 
   /** See `isCompressible`. */

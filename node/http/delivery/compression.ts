@@ -1,33 +1,55 @@
-import type { ResolvedRequest } from '../admission/request.ts';
+import type { EdgeRequest, ResolvedRequest } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import { bodiless } from '../messages/messages.ts';
-import { type Coding, codedFields, isCompressible } from '../semantics/codings.ts';
-import { varyNames } from '../semantics/vary.ts';
+import type { Form } from '../semantics/codings.ts';
+import { CODINGS, codedFields, isCompressible } from '../semantics/codings.ts';
+import { codingOf, firstOf } from '../semantics/fields.ts';
+import { isOffered } from '../semantics/offered-codings.ts';
+import { COMMON_ENCODINGS, preferredCoding, varyNames } from '../semantics/vary.ts';
 import type { Encodings } from './encodings.ts';
+
+/** Apache labels a `.tar.gz` with Content-Encoding, whatever the client accepts. */
+const ARCHIVE = /^application\/(?:x-)?(?:gzip|tar|tgz)\b/i;
 
 /**
  * Returns the form in which a client gets a response, or `undefined` if the response has only one. A personal response
  * is never compressed, because its length could reveal its secrets to an observer (BREACH).
  */
-export function codingOf(
-  requested: ResolvedRequest,
-  response: StoredResponse | Reply,
-): Coding | 'identity' | undefined {
-  const { settings } = requested.resolved.effectiveRules;
+export function formOf(requested: ResolvedRequest, response: StoredResponse | Reply): Form | undefined {
+  const { request, resolved } = requested;
+  const { settings } = resolved.effectiveRules;
+  const own = 'replica' in response ? response.coding : codingOf(response.fields);
+  if (own !== 'identity' && mustDecode(request, own, response)) return 'identity';
   if (!settings.compress) return undefined;
   const names = 'replica' in response ? sharedNamesOf(response) : arrivingNamesOf(response);
   if (!names) return undefined;
-  const { lines, coding } = requested.request;
+  const { lines, coding } = request;
   // Cookies that a rule names select a response for many clients, such as a language.
   const isSelectedBy = (name: string) => names.includes(name) && lines(name).length > 0;
   const isPersonal = isSelectedBy('authorization') || (!settings.key?.cookies && isSelectedBy('cookie'));
+  if (own !== 'identity') return !isPersonal && coding === 'br' ? coding : undefined;
   return isPersonal ? 'identity' : coding;
 }
 
-/** Returns the names in Vary, if the response is compressible and for all clients that match them. */
-const sharedNamesOf = (stored: StoredResponse): readonly string[] | undefined =>
-  stored.isCompressible && !stored.isParticular && !stored.setsCookie ? stored.names : undefined;
+/** Whether a response has a coding only because a fill has offered it; see `semantics/offered-codings.ts`. */
+function mustDecode(request: EdgeRequest, coding: string, response: StoredResponse | Reply): boolean {
+  if (!isOffered(coding, COMMON_ENCODINGS) || !request.takesDecoded) return false;
+  if ('replica' in response) return isOffered(coding, response.offer);
+  const { source, body, fields } = response;
+  if (source.stored) return isOffered(coding, source.stored.offer);
+  return request.isWidened
+    ? !ARCHIVE.test(firstOf(fields, 'content-type') ?? '')
+    : !body.isPassed && !source.isForOnePerson;
+}
+
+/** Returns the names in Vary, if the response can get smaller and is for all clients that match them. */
+function sharedNamesOf(stored: StoredResponse): readonly string[] | undefined {
+  // Origins that compress each response use a fast level, which leaves about a third more than Brotli.
+  const canShrink = stored.isCompressible || (stored.coding === 'gzip' && stored.isTransformable);
+  return canShrink && !stored.isParticular && !stored.setsCookie ? stored.names : undefined;
+}
 
 /** Like `sharedNamesOf`, for a reply that may not be stored yet. */
 function arrivingNamesOf({ source, file, fields, body }: Reply): readonly string[] | undefined {
@@ -37,15 +59,30 @@ function arrivingNamesOf({ source, file, fields, body }: Reply): readonly string
   return names === '*' ? undefined : names;
 }
 
-/** Returns a reply in the form that its client prefers. While the encoders are busy, that is the original. */
-export function compressed(reply: Reply, requested: ResolvedRequest, encodings: Encodings): Reply {
-  const coding = codingOf(requested, reply);
-  if (!coding || bodiless(reply.status)) return reply;
-  const content = reply.source.stored?.replica.content;
-  const body = coding === 'identity' ? undefined : encodings.bodyOf(reply.body, coding, content);
-  return {
-    ...reply,
-    fields: codedFields(reply.fields, body ? coding : 'identity'),
-    body: body ?? reply.body,
-  };
+/** Returns a reply in the form that its client prefers. If compressing it would take long or gain nothing, that is the original. */
+export function inClientForm(reply: Reply, requested: ResolvedRequest, encodings: Encodings): Reply {
+  const form = formOf(requested, reply);
+  if (!form) return reply;
+  const { status, fields, source } = reply;
+  const own = codingOf(fields) as Form;
+  if (bodiless(status)) return own === 'identity' ? reply : { ...reply, fields: codedFields(fields, form) };
+  const original = { body: reply.body, coding: own, stored: source.stored };
+  const body = form === own ? undefined : encodings.bodyOf(original, form);
+  return { ...reply, fields: codedFields(fields, body ? form : own), body: body ?? reply.body };
+}
+
+/** Starts to make the form of a new replica for clients with this Accept-Encoding, so that the first one finds it. */
+export function prepareForm(
+  context: EdgeContext,
+  encodings: Encodings,
+  stored: StoredResponse,
+  accepted: readonly string[],
+): void {
+  const { replica, coding, isReusable } = stored;
+  const form = preferredCoding(accepted, CODINGS);
+  if (!form || form === coding || !isReusable || !sharedNamesOf(stored)) return;
+  encodings.prepare(
+    { body: { size: replica.size, read: () => context.read(replica) }, coding, stored },
+    form,
+  );
 }

@@ -21,7 +21,7 @@ import type { SignIn } from '../messages/sign-in.ts';
 import { splice, upgradeFields } from '../messages/upgrade.ts';
 import { type Fields, groupByName } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
-import { compressed } from './compression.ts';
+import { inClientForm } from './compression.ts';
 import type { Encodings } from './encodings.ts';
 import { withErrorPage } from './error-pages.ts';
 import { refusalReply } from './errors.ts';
@@ -194,7 +194,7 @@ export class Delivery {
   #shaped(reply: Reply, { request, resolved }: Recipient): Reply {
     const { clock, encodings } = this.#deps;
     if (!request || !resolved) return reply;
-    const coded = compressed(reply, { request, resolved }, encodings);
+    const coded = inClientForm(reply, { request, resolved }, encodings);
     return narrowed(withRemovedParameters(coded, request, resolved), request, clock.now());
   }
 

@@ -1,13 +1,15 @@
-import type { Transform } from 'node:stream';
-import { finished } from 'node:stream/promises';
-import { constants, createBrotliCompress, createGzip, createZstdCompress } from 'node:zlib';
 import { LRUCache } from 'lru-cache';
-import type { BlobHash } from '../../../protocol/core/ids.ts';
+import { codeOf } from '../../../protocol/core/errors.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import { declareLimit, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
 import type { Memory } from '../../platform/memory.ts';
 import { type BodySource, bodyInMemory } from '../cache/reply.ts';
-import type { Coding } from '../semantics/codings.ts';
+import type { StoredResponse } from '../cache/stored-response.ts';
+import type { Coding, Form } from '../semantics/codings.ts';
+import { TEXT_SIZES } from '../semantics/codings.ts';
+import { codingOf } from '../semantics/fields.ts';
+import { decodedPieces, ENCODERS, encodedPieces } from './coders.ts';
 import type { SharedForms } from './shared-forms.ts';
 
 /** Memory of the compressed bodies: a share of `memory.total`, up to a maximum. */
@@ -18,66 +20,38 @@ const ENTRY_BYTES = 256;
 const WORKERS = 2;
 /** Size of the stored bodies that may wait for a worker, bytes: about half a second of work. */
 const WAITING_BYTES_MAX = 16 * 1024 * 1024;
+/** Work for which a client waits, bytes: about 2 ms. Beyond that, it gets a faster encoder of its own. */
+const AWAITED_BYTES_MAX = 64 * 1024;
 /** Arriving bodies that are compressed at the same time. Each encoder takes up to 2 MiB. */
 const STREAMS_MAX = 32;
 
-const {
-  BROTLI_PARAM_QUALITY,
-  BROTLI_PARAM_LGWIN,
-  BROTLI_PARAM_SIZE_HINT,
-  ZSTD_c_compressionLevel,
-  ZSTD_c_windowLog,
-} = constants;
+/** Stands for a form that is of no use: it is no smaller than the original, or its text is too large. */
+const USELESS = new Uint8Array();
 
-/**
- * Encoders, which work in the thread pool. One for a stream serves a single client, so it is fast and has a small window,
- * and it flushes each piece. The first client waits for a stored body, so its level is not the highest.
- */
-const ENCODERS: Readonly<
-  Record<Coding, { stored(size: number | undefined): Transform; stream(): Transform }>
-> = {
-  br: {
-    stored: (size = 0) =>
-      createBrotliCompress({ params: { [BROTLI_PARAM_QUALITY]: 6, [BROTLI_PARAM_SIZE_HINT]: size } }),
-    stream: () =>
-      createBrotliCompress({
-        params: { [BROTLI_PARAM_QUALITY]: 4, [BROTLI_PARAM_LGWIN]: 18 },
-        flush: constants.BROTLI_OPERATION_FLUSH,
-      }),
-  },
-  zstd: {
-    // Browsers refuse windows above 8 MiB (RFC 9659). Without the size, the encoder clears tables for the whole window.
-    stored: (pledgedSrcSize) =>
-      createZstdCompress({
-        pledgedSrcSize,
-        params: { [ZSTD_c_compressionLevel]: 9, [ZSTD_c_windowLog]: 21 },
-      }),
-    stream: () =>
-      createZstdCompress({
-        params: { [ZSTD_c_compressionLevel]: 3, [ZSTD_c_windowLog]: 18 },
-        flush: constants.ZSTD_e_flush,
-      }),
-  },
-  gzip: {
-    stored: () => createGzip({ level: 9 }),
-    stream: () => createGzip({ level: 4, flush: constants.Z_SYNC_FLUSH }),
-  },
-};
+/** A body as the origin has sent it. */
+export interface Original {
+  readonly body: BodySource;
+  readonly coding: string;
+  readonly stored: StoredResponse | undefined;
+}
+
+const keyOf = ({ content, headers }: Replica, form: Form): string =>
+  `${form} ${codingOf(headers)} ${content}`;
 
 export interface EncodingsDeps {
   readonly metrics: Metrics;
   readonly memory?: Memory | undefined;
   /** In an HTTP thread, its part of the memory for compressed bodies. */
   readonly keptBytes?: number;
-  /** In an HTTP thread, the bodies that any of them has compressed. */
-  readonly shared?: SharedForms;
 }
 
 /**
- * The compressed forms of stored bodies. They are made once, stay in this PoP's memory, and are found by the hash of the
+ * The other forms of stored bodies. They are made once, stay in this PoP's memory, and are found by the hash of the
  * content. Only a valid replica leads to them, so purges need not know of them.
  */
 export class Encodings {
+  /** With HTTP threads, the forms that any thread has made. */
+  shared: SharedForms | undefined;
   readonly #deps: EncodingsDeps;
   readonly #kept: LRUCache<string, Uint8Array>;
   readonly #making = new Map<string, Promise<Uint8Array>>();
@@ -113,36 +87,46 @@ export class Encodings {
     };
   }
 
-  /** Returns a form that has been made. */
-  get(content: BlobHash, coding: Coding): Uint8Array | undefined {
-    const key = coding + content;
+  /** Returns a form that has been made. It is empty if it is of no use. */
+  get(replica: Replica, form: Form): Uint8Array | undefined {
+    const key = keyOf(replica, form);
     const own = this.#kept.get(key);
     if (own) return own;
-    const shared = this.#deps.shared?.get(key);
+    const shared = this.shared?.get(key);
     if (shared) this.#kept.set(key, shared);
     return shared;
   }
 
   /**
-   * Returns a body in compressed form, or `undefined` if that would exceed a limit. `content` is its hash if it is stored.
-   * The work starts only if the body is read.
+   * Returns a body in another form, or `undefined` if the original is the better one to send now. Decoding is never
+   * declined, because its client has no use for the original.
    */
-  bodyOf(original: BodySource, coding: Coding, content: BlobHash | undefined): BodySource | undefined {
-    const kept = content && this.get(content, coding);
-    if (kept) return bodyInMemory(kept);
-    if ((this.#deps.memory?.spareBytes ?? 1) <= 0) return undefined;
-    if (!content) {
-      if (this.#streams >= STREAMS_MAX) return void this.#limits.streams.reject();
-      return {
-        size: undefined,
-        read: () => this.#stream(original, coding),
-        trailers: () => original.trailers?.() ?? [],
-      };
-    }
-    const key = coding + content;
+  bodyOf(original: Original, form: Form): BodySource | undefined {
+    const { body, coding, stored } = original;
+    const kept = stored && this.get(stored.replica, form);
+    if (kept?.length) return bodyInMemory(kept);
+    if (kept && form !== 'identity') return undefined;
+    if (kept) stored.isTransformable = false;
+    const through = (pieces: () => AsyncIterable<Uint8Array>): BodySource => ({
+      size: undefined,
+      isPassed: body.isPassed === true,
+      read: () => {
+        this.prepare(original, form);
+        return pieces();
+      },
+      trailers: () => body.trailers?.() ?? [],
+    });
+    if (form === 'identity') return through(() => decodedPieces(bytesOf(body.read()), coding));
+    if (coding !== 'identity' || this.#lacksMemory) return void this.prepare(original, form);
+    const isStreamed =
+      this.#streams < STREAMS_MAX &&
+      (!stored || this.#waitingBytes + stored.replica.size > AWAITED_BYTES_MAX);
+    if (isStreamed) return through(() => this.#stream(body, form));
+    if (!stored) return void this.#limits.streams.reject();
+    const key = keyOf(stored.replica, form);
     if (!this.#making.has(key) && this.#waitingBytes >= WAITING_BYTES_MAX)
       return void this.#limits.waiting.reject();
-    const make = () => this.#making.get(key) ?? this.#make(original, coding, key);
+    const make = () => this.#making.get(key) ?? this.#make(original, form, key);
     return {
       size: undefined,
       async *read() {
@@ -151,16 +135,29 @@ export class Encodings {
     };
   }
 
-  #make(original: BodySource, coding: Coding, key: string): Promise<Uint8Array> {
-    const { size = 0 } = original;
+  /** Starts to make a form of a stored body for later clients, unless that would exceed a limit. */
+  prepare(original: Original, form: Form): void {
+    const replica = original.stored?.replica;
+    if (!replica || this.#lacksMemory || this.#making.has(keyOf(replica, form)) || this.get(replica, form))
+      return;
+    if (this.#waitingBytes >= WAITING_BYTES_MAX) this.#limits.waiting.reject();
+    else void this.#make(original, form, keyOf(replica, form));
+  }
+
+  get #lacksMemory(): boolean {
+    return (this.#deps.memory?.spareBytes ?? 1) <= 0;
+  }
+
+  #make(original: Original, form: Form, key: string): Promise<Uint8Array> {
+    const { size = 0 } = original.body;
     const run = async () => {
-      const pieces: Uint8Array[] = [];
-      for await (const piece of through(ENCODERS[coding].stored(original.size), original)) pieces.push(piece);
-      // A part of Node's pool would keep the whole pool in memory.
-      const body = new Uint8Array(Buffer.concat(pieces));
-      this.#kept.set(key, body);
-      this.#deps.shared?.add(key, body);
-      this.#deps.metrics.count('edge_compressed_total', { coding, body: 'stored' });
+      const body = await wholeForm(original, form);
+      if (body === USELESS && original.stored) original.stored.isTransformable = false;
+      const kept = form === 'identity' || body.length < size ? body : USELESS;
+      this.#kept.set(key, kept);
+      this.shared?.add(key, kept);
+      if (form !== 'identity')
+        this.#deps.metrics.count('edge_compressed_total', { coding: form, body: 'stored' });
       return body;
     };
     const worker = this.#jobs++ % WORKERS;
@@ -182,29 +179,29 @@ export class Encodings {
     this.#streams += 1;
     this.#deps.metrics.count('edge_compressed_total', { coding, body: 'arriving' });
     try {
-      yield* through(ENCODERS[coding].stream(), original);
+      yield* encodedPieces(ENCODERS[coding].stream(), bytesOf(original.read()));
     } finally {
       this.#streams -= 1;
     }
   }
 }
 
-/** Yields what an encoder makes of a body, piece by piece. Throws the error of the body. */
-async function* through(encoder: Transform, body: BodySource): AsyncGenerator<Uint8Array> {
-  const output: Uint8Array[] = [];
-  encoder.on('data', (piece) => output.push(piece));
-  const ended = finished(encoder);
-  ended.catch(() => undefined);
+/** Returns a stored body in another form. Throws the error of the body. */
+async function wholeForm({ body, coding }: Original, form: Form): Promise<Uint8Array> {
+  const pieces: Uint8Array[] = [];
+  let size = 0;
   try {
-    for await (const piece of bytesOf(body.read())) {
-      // An encoder that fails does not call back.
-      await Promise.race([new Promise((resolve) => encoder.write(piece, resolve)), ended]);
-      yield* output.splice(0);
+    for await (const piece of decodedPieces(bytesOf(body.read()), coding)) {
+      size += piece.length;
+      if (size > TEXT_SIZES.most) return USELESS;
+      pieces.push(Buffer.from(piece));
     }
-    encoder.end();
-    await ended;
-    yield* output;
-  } finally {
-    encoder.destroy();
+  } catch (error) {
+    if (coding !== 'identity' && codeOf(error) === 'ORIGIN_PROTOCOL') return USELESS;
+    throw error;
   }
+  if (form !== 'identity')
+    for await (const piece of encodedPieces(ENCODERS[form].stored(size), [Buffer.concat(pieces.splice(0))])) pieces.push(piece);
+  // A part of Node's pool would keep the whole pool in memory.
+  return new Uint8Array(Buffer.concat(pieces));
 }

@@ -5,7 +5,8 @@ import { hitOn } from '../cache/source.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import { ageOf } from '../cache/stored-response.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
-import { type Coding, codedFields } from '../semantics/codings.ts';
+import type { Form } from '../semantics/codings.ts';
+import { codedFields } from '../semantics/codings.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { headOf, type PopNames } from './head.ts';
 import { withoutBody } from './narrowing.ts';
@@ -24,7 +25,7 @@ interface Entry {
 }
 
 /** Returns one map for each form of a response. `only` is for those without compressed forms. */
-const formsOf = (): Readonly<Record<Coding | 'identity' | 'only', WeakMap<StoredResponse, Entry>>> => ({
+const formsOf = (): Readonly<Record<Form | 'only', WeakMap<StoredResponse, Entry>>> => ({
   only: new WeakMap(),
   identity: new WeakMap(),
   br: new WeakMap(),
@@ -53,7 +54,7 @@ export class PreparedResponses {
     stored: StoredResponse,
     now: number,
     body: Uint8Array | undefined,
-    coding: Coding | 'identity' | undefined,
+    coding: Form | undefined,
   ): PreparedResponse {
     const { request, resolved } = requested;
     const isOwn = hasOwnHead(requested);

@@ -75,6 +75,8 @@ type Named = Pick<FillRequest, 'resolved' | 'lines' | 'stored'>;
 
 /** The fills in progress. Collapses requests for the same resource and variant. */
 export class Fills {
+  /** Receives the replica with which a fill has ended. */
+  onStored: ((request: FillRequest, replica: Replica) => void) | undefined;
   readonly records = new UrlRecords();
   readonly revalidations = new Revalidations(this.records);
   readonly slicer: Slicer;
@@ -272,12 +274,13 @@ export class Fills {
     fill.isOwnRequest = isOwnRequest(request);
     fill.tags = request.stored?.replica.tags ?? [];
     this.#all.set(fill.key16, [...this.#of(fill.key16), fill]);
-    void fill.done.then(() => {
+    void fill.done.then((replica) => {
       fill.waiters.retain();
       const others = this.#of(fill.key16).filter((other) => other !== fill);
       if (others.length > 0) this.#all.set(fill.key16, others);
       else this.#all.delete(fill.key16);
       this.withdraw(fill);
+      if (replica) this.onStored?.(request, replica);
     });
     return fill;
   }

@@ -1,6 +1,6 @@
 import { codeOf } from '../../../protocol/core/errors.ts';
 import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
-import type { FetchTicket } from '../../../protocol/core/replica.ts';
+import type { FetchTicket, ReplicaIndex } from '../../../protocol/core/replica.ts';
 import { asksAlike } from '../../../protocol/sites/periods.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -8,7 +8,9 @@ import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import type { Fields } from '../semantics/fields.ts';
+import { codingOf, firstOf } from '../semantics/fields.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
+import { offerOf } from '../semantics/offered-codings.ts';
 import { withImpliedVary, withRuledVary } from '../semantics/variants.ts';
 import type { UpstreamRequest } from './fill.ts';
 
@@ -75,7 +77,7 @@ export async function fetchDirectly(
     cluster?.parents?.measured(site.id, response.status, response.firstByteMs ?? ms);
     return {
       ticket: how.ticket,
-      response: keyed(request, response, how.stored),
+      response: keyed(deps.index, request, response, how.stored),
       requestedAt,
       receivedAt: demand.now(),
     };
@@ -95,6 +97,7 @@ const uncoded = (headers: Fields): Fields =>
 
 /** Adds the Vary that the rules and the request imply. */
 export function keyed(
+  index: Pick<ReplicaIndex, 'get'>,
   { resolved, headers }: UpstreamRequest,
   response: OriginResponse,
   stored?: StoredResponse,
@@ -103,6 +106,11 @@ export function keyed(
     withRuledVary(response, resolved.effectiveRules.settings.key),
     headers,
     stored?.headers,
+    // The compressed variant would be hidden behind a newer one for all clients.
+    (response.status < 300 || (response.status === 304 && firstOf(response.headers, 'vary') !== undefined)) &&
+      index
+        .get(resolved.key16)
+        .some((held) => offerOf(held.variant) && codingOf(held.headers) !== 'identity'),
   );
   return varied === response.headers ? response : { ...response, headers: varied };
 }

@@ -13,6 +13,8 @@ import { forwarded } from '../proxy/origin-request.ts';
 import { hasUnkeyedCookies } from '../semantics/cache-policy.ts';
 import { PRODUCT, packHeaders, unpackHeaders } from '../semantics/client-headers.ts';
 import { endToEnd, type Fields, linesOf, withoutFields } from '../semantics/fields.ts';
+import { LOOP_FIELD, loopField } from '../semantics/loops.ts';
+import { withOffer } from '../semantics/offered-codings.ts';
 import { ADDRESS_FIELD, CREDENTIALS, isDropped, NARROWING } from '../semantics/request-fields.ts';
 import { crossOriginOf, FACTS, nameOf, unkeyedNames } from '../semantics/variants.ts';
 import { COMMON_ENCODINGS, type RequestLines, SCHEME_FIELD } from '../semantics/vary.ts';
@@ -59,7 +61,8 @@ export function sharedRequest(context: EdgeContext, exchange: Exchange, stripped
   const isAuthorized = request.lane === 'authorized';
   const unknown = isAuthorized ? [] : request.lines(FACTS.unknown).map(nameOf);
   const isHidden = (name: string) => CREDENTIALS.has(name) || unknown.includes(name);
-  const fields = forwarded(context, exchange, true);
+  // The proxy of one client must not turn off the origin's compression for all.
+  const fields = withoutFields(forwarded(context, exchange, true), 'via');
   const isPersonal = request.lane === 'personal';
   return {
     lane: isAuthorized ? 'authorized' : resolved.signed ? 'signed' : 'anonymous',
@@ -68,14 +71,23 @@ export function sharedRequest(context: EdgeContext, exchange: Exchange, stripped
     lines: isPersonal
       ? (name) => (isHidden(name) || PERSONAL_FACTS.has(name) ? [] : request.lines(name))
       : request.lines,
-    headers:
-      request.lane === 'anonymous' ? fields : fields.filter(([name]) => name === 'via' || !isHidden(name)),
+    headers: request.lane === 'anonymous' ? fields : fields.filter(([name]) => !isHidden(name)),
     credentials: isAuthorized ? fields.filter(([name]) => CREDENTIALS.has(name)) : [],
     requester: permit,
     stripped,
     isBackground: child?.isBackground ?? false,
     isForChild: child !== undefined,
     uncollapsed: false,
+  };
+}
+
+/** Lets a client's request offer the codings of a browser; see `semantics/offered-codings.ts`. */
+export function widened({ request }: Exchange, sent: SharedRequest): SharedRequest {
+  request.isWidened = true;
+  return {
+    ...sent,
+    lines: withOffer(sent.lines, COMMON_ENCODINGS),
+    headers: [...withoutFields(sent.headers, 'accept-encoding'), ['accept-encoding', COMMON_ENCODINGS]],
   };
 }
 
@@ -222,7 +234,7 @@ export function onBehalfOfPeer(
   packed: string,
 ): SharedRequest {
   const { site, key, host } = outgoing.resolved;
-  const stated = withoutFields(unpackHeaders(packed), 'via', ...CREDENTIALS, ...NARROWING);
+  const stated = withoutFields(unpackHeaders(packed), LOOP_FIELD, ...CREDENTIALS, ...NARROWING);
   const address = stated.filter(([name, value]) => name === ADDRESS_FIELD && isAddress(value));
   const harmless = repeated.harmlessOf(
     site,
@@ -230,7 +242,7 @@ export function onBehalfOfPeer(
     endToEnd(stated.flat(), (name) => !isDropped(name, false)),
   );
   const fields = fieldsSelecting(variant, harmless) ?? [];
-  return { ...outgoing, headers: [...fields, ...address, ['via', via], ['x-forwarded-host', host]] };
+  return { ...outgoing, headers: [...fields, ...address, loopField(via), ['x-forwarded-host', host]] };
 }
 
 /** Options of a background request. */
@@ -267,7 +279,7 @@ export function backgroundRequest(
     resolved,
     path,
     lines,
-    headers: [...fields, ['via', via], ['x-forwarded-host', host]],
+    headers: [...fields, loopField(via), ['x-forwarded-host', host]],
     isBackground: true,
     requester: { network: OWN_NETWORK },
     lane: resolved.signed ? 'signed' : 'anonymous',

@@ -339,7 +339,7 @@ export class Upstream {
     reportResponse(request, response, clock.monotonic() - startedAt);
     return {
       ticket,
-      response: keyed(request, response, request.stored),
+      response: keyed(this.#context.deps.index, request, response, request.stored),
       parent,
       requestedAt: Math.min(requestedAt, receivedAt),
       receivedAt,

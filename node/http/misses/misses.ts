@@ -18,7 +18,7 @@ import { failureReply } from '../delivery/errors.ts';
 import type { FillRequest, SharedRequest } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
-import { detached, resolvedKey, sharedRequest, withoutUnkeyed } from '../fills/requests.ts';
+import { detached, resolvedKey, sharedRequest, widened, withoutUnkeyed } from '../fills/requests.ts';
 import type { SliceMisses } from '../fills/slices/slices.ts';
 import { MEASURED_MAX } from '../fills/stripped-responses.ts';
 import { isPassed, isUnlocked } from '../fills/url-records.ts';
@@ -294,7 +294,11 @@ export class Misses implements SliceMisses, AffectedFills {
     }
     const plan = this.#plan(miss, sent);
     if (plan === 'proxy') return this.#forward(exchange, why, undefined);
-    const wanted = this.#fillFor(miss, sent, plan);
+    const wanted = this.#fillFor(
+      miss,
+      this.#mayWiden(exchange, sent, plan) ? widened(exchange, sent) : sent,
+      plan,
+    );
     const delay =
       miss.isDelayed || (plan.collapses && this.#fills.find(wanted)) ? undefined : permit.beforeFetch();
     if (delay) return delay.then(() => this.#afterDelay(exchange));
@@ -369,6 +373,16 @@ export class Misses implements SliceMisses, AffectedFills {
       records.get(resolved.key16),
       this.#context.deps.clock.monotonic(),
     );
+  }
+
+  /** Whether a fill for a client without codings may offer those of a browser, because it will probably store text. */
+  #mayWiden({ request, resolved }: Exchange, { stripped }: SharedRequest, plan: MissPlan): boolean {
+    // A marker describes the response to the client's own offer.
+    if (!request.takesDecoded || plan.isNarrowed || stripped?.expected) return false;
+    const held = this.#context.deps.index.get(resolved.key16);
+    return held.length > 0
+      ? held.every((replica) => this.#context.stored(replica).isTransformable)
+      : !this.#fills.cacheability.isFutile(resolved);
   }
 
   #fillFor({ exchange, stale }: Miss, sent: SharedRequest, plan: MissPlan): FillRequest {

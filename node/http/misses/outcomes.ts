@@ -24,10 +24,15 @@ import { discard } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { passedReply } from '../proxy/pass.ts';
 import { forwardRead, passRange } from '../proxy/reads.ts';
+import { isTransformable } from '../semantics/codings.ts';
+import { codingOf } from '../semantics/fields.ts';
+import type { CodedResponse } from '../semantics/offered-codings.ts';
+import { offerOf, widenedFor } from '../semantics/offered-codings.ts';
 import { parseRanges, rangeIn } from '../semantics/ranges.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { evaluate, revalidationFields } from '../semantics/validators.ts';
 import { mayServeCommon, variantFor } from '../semantics/variants.ts';
+import type { RequestLines } from '../semantics/vary.ts';
 import { variantOf } from '../semantics/vary.ts';
 import type { MarkerKeeper } from './markers.ts';
 
@@ -224,11 +229,18 @@ export class Outcomes {
     const { exchange, why } = miss;
     const { fill, leader, wanted, whole } = joined;
     const { deps, pop } = this.#context;
-    if (!leader && !this.#mayShare(miss, joined, streaming)) return undefined;
+    const { request } = exchange;
+    const lines = widenedFor(codedResponseOf(streaming), request.lines);
+    // The wider offer has brought a file that must not be decoded. Only a reusable one may be requested again.
+    if (request.isWidened && lines === request.lines && offerOf(streaming.variant) && streaming.isReusable) {
+      [request.isWidened, request.keepsOffer] = [false, true];
+      return undefined;
+    }
+    if (!leader && !this.#mayShare(miss, joined, streaming, lines)) return undefined;
     // The client leaves before the body, for which the fill was started.
-    if (exchange.request.method === 'HEAD') fill.waiters.retain();
+    if (request.method === 'HEAD') fill.waiters.retain();
     // An origin that has ignored the range would do so again.
-    if (!(leader && wanted.ownRange) && farAhead(exchange.request, streaming)) {
+    if (!(leader && wanted.ownRange) && farAhead(request, streaming)) {
       const ahead = await forwardRead(this.#context, exchange, { why, detail: 'range-ahead' });
       return withEnded(ahead, (sent) => retainAfterRange(miss, joined, sent));
     }
@@ -281,16 +293,16 @@ export class Outcomes {
   }
 
   /** Whether a collapsed request may use the response that is arriving for another one. */
-  #mayShare(miss: Miss, { fill, late, ordinal }: Part, streaming: Streaming): boolean {
+  #mayShare(miss: Miss, { fill, late, ordinal }: Part, streaming: Streaming, lines: RequestLines): boolean {
     const { request } = miss.exchange;
     const now = this.#context.deps.demand.now();
     const head = { status: streaming.file ? 200 : streaming.status, headers: streaming.headers };
-    if (variantFor(request.lines, head) !== streaming.variant) {
+    if (variantFor(lines, head) !== streaming.variant) {
       // Unless Vary tells the requests apart, the next attempt would join the same fill.
-      miss.uncollapsed ||= variantOf(streaming.names, request.lines) === commonVariant(streaming.variant);
+      miss.uncollapsed ||= variantOf(streaming.names, lines) === commonVariant(streaming.variant);
       return false;
     }
-    if (!isParticular(streaming.variant) && !mayServeCommon(request.lines, head, streaming.names)) {
+    if (!isParticular(streaming.variant) && !mayServeCommon(lines, head, streaming.names)) {
       miss.uncollapsed = true;
       return false;
     }
@@ -404,6 +416,15 @@ export class Outcomes {
     return this.staleIfErrorReply(held, failure.code, typeof status === 'number' ? status : undefined);
   }
 }
+
+const codedResponseOf = ({ status, variant, headers, length, file }: Streaming): CodedResponse => ({
+  status,
+  offer: offerOf(variant),
+  coding: codingOf(headers),
+  get isTransformable() {
+    return !file && isTransformable(headers, length);
+  },
+});
 
 /** Returns how the comparison with a marker has ended, if the origin's response allowed one. */
 function comparisonIn(outcome: FillOutcome): Source['marker'] {

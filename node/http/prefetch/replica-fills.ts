@@ -21,6 +21,7 @@ import {
 } from '../fills/requests.ts';
 import { SliceReader } from '../fills/slices/slice-reader.ts';
 import type { Fields } from '../semantics/fields.ts';
+import { namesText } from '../semantics/offered-codings.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
 import type { Prefetcher } from './prefetcher.ts';
 import type { Refresher } from './refresher.ts';
@@ -75,7 +76,7 @@ export class ReplicaFills {
     const replicas = await deps.index.load(name.key16);
     const isHttps = site.httpsRedirect || this.#deps.scheme.isHttps;
     const ofClients = repeated.fieldsForReplication(site, name.key, isHttps, options.clientHeaders);
-    const fields = this.#selecting(isHttps, ofClients, usual ?? [], options);
+    const fields = this.#selecting(name.key, isHttps, ofClients, usual ?? [], options);
     const outgoing = backgroundRequest(via, site, name, fields, { isNamed: isAnnounced });
     const held = lookup.select(outgoing.resolved, outgoing.lines, replicas);
     // A client or a child may have fetched the response since the caller has looked for it.
@@ -122,6 +123,7 @@ export class ReplicaFills {
 
   /** Returns the request fields for a replication or a prefetch. */
   #selecting(
+    key: string,
     isHttps: boolean,
     ofClients: Fields,
     usual: Fields,
@@ -131,8 +133,9 @@ export class ReplicaFills {
     const exact = variant ? fieldsSelecting(variant, ofClients) : undefined;
     const negotiated = clientHeaders === undefined ? [...ofClients, ...usual] : [...usual, ...ofClients];
     if (!variant || !exact) return [...new Map([...common, ...negotiated, ...fields])];
-    const scheme = common.filter(([name]) => name === SCHEME_FIELD && !variant.includes(name));
-    return [...new Map([...exact, ...scheme])];
+    const isOpen = (name: string) =>
+      !variant.includes(name) && (name === SCHEME_FIELD || (name === 'accept-encoding' && namesText(key)));
+    return [...new Map([...exact, ...common.filter(([name]) => isOpen(name))])];
   }
 
   /** Returns the request for the slices of a file, or `undefined` if only a client can select the variant. */

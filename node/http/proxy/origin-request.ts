@@ -3,7 +3,8 @@ import type { Exchange } from '../admission/exchange.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { OriginRequest } from '../origins/origin.ts';
-import { endToEnd, type Fields, firstOf, withChanges } from '../semantics/fields.ts';
+import { endToEnd, type Fields, firstOf, withChanges, withoutFields } from '../semantics/fields.ts';
+import { LOOP_FIELD, loopField } from '../semantics/loops.ts';
 import { ADDRESS_FIELD, isDropped, NARROWING } from '../semantics/request-fields.ts';
 import { canonicalEncodings, SCHEME_FIELD } from '../semantics/vary.ts';
 
@@ -33,7 +34,8 @@ export function forwarded(
   if (cookies !== undefined) fields.push(['cookie', cookies]);
   const accepted = whole && !isVerbatim ? request.lines('accept-encoding') : [];
   if (accepted.length > 0) fields.push(['accept-encoding', canonicalEncodings(accepted) || 'identity']);
-  fields.push(['via', child?.via ?? (request.via === undefined ? via : `${request.via}, ${via}`)]);
+  if (request.via !== undefined) fields.push(['via', request.via]);
+  if (!child) fields.push(loopField(via));
   fields.push(['x-forwarded-host', resolved.host], ['x-forwarded-proto', request.secure ? 'https' : 'http']);
   for (const address of request.statedAddress(isNeverShared)) fields.push([ADDRESS_FIELD, address]);
   return fields;
@@ -56,9 +58,15 @@ export function underRules(
     host,
     settings,
     path: rewritten === undefined ? path : rewritten + path.replace(/^[^?]*/, ''),
-    headers: changes ? withChanges(headers, changes) : headers,
+    headers: changes ? withLoopKept(headers, changes) : headers,
   };
 }
+
+/** A rule that replaces CDN-Loop must not hide a loop. */
+const withLoopKept = (headers: Fields, changes: Parameters<typeof withChanges>[1]): Fields => [
+  ...withChanges(withoutFields(headers, LOOP_FIELD), changes),
+  ...headers.filter(([name]) => name === LOOP_FIELD),
+];
 
 /** Returns the origin request for a client's request that is proxied, without its body. */
 export function originRequest(

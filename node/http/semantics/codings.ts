@@ -1,13 +1,16 @@
 import { Directives } from './directives.ts';
-import { type Fields, firstOf, linesOf } from './fields.ts';
+import { codingOf, type Fields, firstOf, linesOf } from './fields.ts';
 import { varyNames } from './vary.ts';
 
 /** The content codings that the edge produces, in its order of preference. */
 export const CODINGS = ['br', 'zstd', 'gzip'] as const;
 export type Coding = (typeof CODINGS)[number];
 
-/** Sizes of the bodies that are worth compressing, bytes. Larger ones are usually sliced. */
-const SIZES = { least: 1024, most: 8 * 1024 * 1024 };
+/** The form in which a client gets a body. */
+export type Form = Coding | 'identity';
+
+/** Sizes of the texts that get other forms, bytes. Larger ones are usually sliced. */
+export const TEXT_SIZES = { least: 1024, most: 8 * 1024 * 1024 };
 const TEXT_TYPES = [
   'text/[^;]+',
   '[^;]+\\+(?:json|xml)',
@@ -19,28 +22,32 @@ const TEXT_TYPES = [
 const TEXT = new RegExp(`^(?:${TEXT_TYPES.join('|')})\\s*(?:;|$)`, 'i');
 /** Fields with which a client checks the very bytes that the origin sent. */
 const DIGEST = /^(?:(?:content-|repr-|docker-content-)?digest|content-md5|x-amz-checksum-.*|signature)$/;
+/** Fields that hold only for the origin's bytes. A client must not resume another form with a range of those. */
+const OF_BYTES = new Set(['accept-ranges', 'content-encoding', 'content-length']);
 
-/** Whether a complete response gains from compression, and allows it. An unknown size counts as suitable. */
-export function isCompressible(fields: Fields, size: number | undefined): boolean {
-  if (size !== undefined && (size < SIZES.least || size > SIZES.most)) return false;
-  return (
-    TEXT.test(firstOf(fields, 'content-type') ?? '') &&
-    !fields.some(([name]) => name === 'content-encoding' || DIGEST.test(name)) &&
-    !new Directives(linesOf(fields, 'cache-control')).has('no-transform')
-  );
-}
+/** Whether a complete response is text that may get another coding. An unknown size counts as suitable. */
+export const isTransformable = (fields: Fields, size = 0): boolean =>
+  size <= TEXT_SIZES.most &&
+  TEXT.test(firstOf(fields, 'content-type') ?? '') &&
+  !fields.some(([name]) => DIGEST.test(name)) &&
+  !new Directives(linesOf(fields, 'cache-control')).has('no-transform');
 
-/** Returns the fields of a response that has compressed forms: those of one form, or of the original. */
-export function codedFields(fields: Fields, coding: Coding | 'identity'): Fields {
+/** Whether a complete response has no coding, gains from one, and allows it. */
+export const isCompressible = (fields: Fields, size = TEXT_SIZES.least): boolean =>
+  size >= TEXT_SIZES.least &&
+  firstOf(fields, 'content-encoding') === undefined &&
+  isTransformable(fields, size);
+
+/** Returns the fields of one form of a response that has several. */
+export function codedFields(fields: Fields, form: Form): Fields {
   const varied: Fields = varyNames(fields).includes('accept-encoding')
     ? fields
     : [...fields, ['vary', 'Accept-Encoding']];
-  if (coding === 'identity') return varied;
-  // Ranges count the original bytes. A client must not resume a compressed download with one.
+  if (form === codingOf(fields)) return varied;
   const kept = varied
-    .filter(([name]) => name !== 'accept-ranges')
+    .filter(([name]) => !OF_BYTES.has(name) && !DIGEST.test(name))
     .map(
       ([name, value]) => [name, name === 'etag' && !value.startsWith('W/') ? `W/${value}` : value] as const,
     );
-  return [...kept, ['content-encoding', coding]];
+  return form === 'identity' ? kept : [...kept, ['content-encoding', form]];
 }

@@ -1,4 +1,5 @@
 import type { Fields } from './fields.ts';
+import { codingOf, firstOf } from './fields.ts';
 import { type ByteRange, parseRanges } from './ranges.ts';
 import { type Conditions, evaluate, ifRangeMatches } from './validators.ts';
 
@@ -17,8 +18,14 @@ export function rangesOf(
   now: number,
 ): ByteRange[] | undefined {
   const applies = range !== undefined && method === 'GET' && ifRangeMatches(conditions.ifRange, headers, now);
-  return applies ? parseRanges(range, size) : undefined;
+  return applies && !isCodedOnTheFly(headers) ? parseRanges(range, size) : undefined;
 }
+
+/** An origin that compresses while it sends ignores ranges too, because the next response may have other bytes. */
+const isCodedOnTheFly = (headers: Fields): boolean =>
+  codingOf(headers) !== 'identity' &&
+  firstOf(headers, 'accept-ranges') === undefined &&
+  !firstOf(headers, 'etag')?.startsWith('"');
 
 /** Returns the parts of a body with status 200 that a request gets. */
 export function rangesToSend(request: Narrowing, headers: Fields, size: number, now: number): ByteRange[] {

@@ -27,10 +27,12 @@ import { hasUnkeyedCoding, type RequestLines, SCHEME_FIELD, variantOf, varyNames
  * - `crossOrigin`: the value of Origin, unless it is that of the requested URL
  * - `presetCookies`: the cookies that a preset removes, unless they are known to be for analytics
  * - `token`: the value of Authorization, unless the origin authorizes each reader
+ * - `takesDecoded`: not empty if the client may get a compressed response decoded
  * - `secret`: the key for hashes of personal values
  */
 export const FACTS = {
   token: ':token',
+  takesDecoded: ':takes-decoded',
   secret: ':secret',
   unknown: ':unknown',
   spelling: ':spelling',
@@ -127,18 +129,23 @@ export function crossOriginOf(lines: RequestLines, host: string): readonly strin
 }
 
 /**
- * Adds the names to Vary that origins often forget: Accept-Encoding if the response is compressed, Accept if it is a
- * page as data, and Origin if it repeats that for CORS.
+ * Adds the names to Vary that origins often forget: Accept-Encoding if the response or another variant is compressed,
+ * Accept if it is a page as data, and Origin if it repeats that for CORS.
  * A value that the `stored` response has for all clients is a constant.
  */
-export function withImpliedVary(response: Fields, request: Fields, stored: Fields = []): Fields {
+export function withImpliedVary(
+  response: Fields,
+  request: Fields,
+  stored: Fields = [],
+  hasCodedVariant = false,
+): Fields {
   const names = keyedNames({ headers: response });
   const allowed = unkeyedCorsOrigin(response);
   const repeatsOrigin =
     allowed !== undefined &&
     allowed !== unkeyedCorsOrigin(stored) &&
     linesOf(request, 'origin').some((origin) => allowed.includes(origin));
-  const isCoded = codingOf(response) !== 'identity';
+  const isCoded = hasCodedVariant || codingOf(response) !== 'identity';
   const implied = [
     ...(isCoded && !names.includes('accept-encoding') ? ['Accept-Encoding'] : []),
     ...(isSelectedForm(response, firstOf(request, 'accept')) && !names.includes('accept') ? ['Accept'] : []),

@@ -65,7 +65,7 @@ export class CopySender {
     const body = small(replica.body ?? edge.context.deps.blobs.peek(replica.content));
     const encoded: ThreadCopy['encoded'] = {};
     for (const coding of CODINGS) {
-      const bytes = small(edge.encoded(replica, coding));
+      const bytes = small(edge.encodings.get(replica, coding));
       if (bytes) encoded[coding] = bytes;
     }
     // The hit was a 304.

@@ -7,7 +7,7 @@ import type { Replica, Validity } from '../../../protocol/core/replica.ts';
 import type { Resolved } from '../admission/request.ts';
 import { Lookup, type Selected } from '../cache/lookup.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
-import type { Coding } from '../semantics/codings.ts';
+import type { Form } from '../semantics/codings.ts';
 import { unkeyedNames } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { ChangeCounters, Snapshot } from './change-counters.ts';
@@ -26,7 +26,7 @@ const NONE: readonly Kept[] = [];
 export interface ThreadCopy {
   /** Has its `body`, unless that is a blob. */
   readonly replica: Replica;
-  readonly encoded: Partial<Record<Coding, Uint8Array>>;
+  readonly encoded: Partial<Record<Form, Uint8Array>>;
   readonly snapshot: Snapshot;
   /** Whether the store has a particular variant of the resource, which this thread may lack. */
   readonly hasParticular: boolean;
@@ -103,7 +103,7 @@ export class ThreadCache {
     return this.#variants.get(key16) ?? NONE;
   }
 
-  readonly encoded = (replica: Replica, coding: Coding): Uint8Array | undefined =>
+  readonly encoded = (replica: Replica, coding: Form): Uint8Array | undefined =>
     (replica as Kept).encoded[coding];
 
   validity(replica: Replica): Validity {

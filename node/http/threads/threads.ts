@@ -3,7 +3,7 @@ import type { SharedEntries } from '../../../protocol/core/ports/entries.ts';
 import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
 import type { Invalidations } from '../../../protocol/core/replica.ts';
 import type { ListenerSpec } from '../../config/listeners.ts';
-import { formsMemory } from '../delivery/shared-forms.ts';
+import { formsMemory, SharedForms } from '../delivery/shared-forms.ts';
 import type { EdgeCore } from '../edge.ts';
 import type { ListenerGroup, ListenerPlan, ThreadState } from '../listeners/listeners.ts';
 import { type Binding, canSharePorts, withAddresses } from './addresses.ts';
@@ -74,6 +74,7 @@ export class HttpThreads implements ListenerGroup {
       store,
       origin: deps.origin.share?.(countsOf(quotas.fetches, threads)),
     };
+    edge.encodings.shared = new SharedForms(settings.forms);
     edge.quotas.share(sharedQuotas(quotas, threads, deps.clock.monotonic()));
     const passed = new PassedUrls(settings.passed, changes);
     const publisher = new Publisher({

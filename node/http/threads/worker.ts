@@ -135,8 +135,8 @@ export class HttpWorker {
     const encodings = new Encodings({
       ...deps,
       keptBytes: data.formBytes,
-      shared: new SharedForms(data.forms),
     });
+    encodings.shared = new SharedForms(data.forms);
     const delivery = new Delivery({
       via,
       pop,
@@ -147,7 +147,7 @@ export class HttpWorker {
     });
     const relay = new Relay(data.link, data, metrics, delivery, copies);
     const encoded: FindEncoded = (replica, coding) =>
-      copies.encoded(replica, coding) ?? encodings.get(replica.content, coding);
+      copies.encoded(replica, coding) ?? encodings.get(replica, coding);
     const picker = new Picker(new Offers(), options.makesBackgroundRequests);
     const exchanges = new Exchanges({ options, limits, deps }, clients);
     exchanges.quotas.share(sharedQuotas(quotas, number, clock.monotonic()));

@@ -12,6 +12,7 @@ import {
   type ReplicaReply,
   type ReplicaRequest,
 } from '../../../protocol/replication/messages.ts';
+import { decompress } from '../../platform/compression.ts';
 
 /** Deadline of a call to a parent, which may have to wait for the origin, real ms. */
 const OBTAIN_DEADLINE_MS = 20_000;
@@ -75,7 +76,7 @@ export class ReplicaRequests {
           : this.#join(holder, { ...request, traceparent }, signal),
     );
     if (signal?.aborted) throw new PresageError('CANCELLED');
-    if (typeof reply !== 'string') return offerIn(reply);
+    if (typeof reply !== 'string') return withPlainBody(offerIn(reply), request);
     const code = isErrorCode(reply) ? reply : 'WIRE_SCHEMA';
     throw new PresageError('PEER_REFUSED', `the peer refused: ${code}`, { code });
   }
@@ -142,4 +143,15 @@ function turnIn(queue: Set<() => void>, signal: AbortSignal | undefined): Promis
     queue.add(start);
     signal?.addEventListener('abort', () => queue.delete(start) && reject(new PresageError('CANCELLED')));
   });
+}
+
+/** Throws `CONTENT_MISMATCH` if a compressed body is damaged, or expands beyond what was requested. */
+function withPlainBody(
+  offered: OfferedReplica | undefined,
+  { inlineBytes = 0 }: ReplicaRequest,
+): OfferedReplica | undefined {
+  if (!offered || typeof offered.body === 'string' || offered.body.length >= offered.replica.size)
+    return offered;
+  // A view of the decoder's buffer would keep all of that in memory.
+  return { ...offered, body: new Uint8Array(decompress(offered.body, Math.max(INLINE_BYTES, inlineBytes))) };
 }

@@ -30,6 +30,7 @@ import type { Audience } from '../../../protocol/sites/audience.ts';
 import { isCanonicalKey } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
+import { compress } from '../../platform/compression.ts';
 import type { OfferedContent } from './content-transfer.ts';
 import { Receivers } from './receivers.ts';
 import type { ReplicaSigner } from './signer.ts';
@@ -128,6 +129,10 @@ async function offerReplicas(
       replies.push(reply);
       bytes += Array.isArray(reply) ? reply[0].length + reply[1].length : reply.length;
     }
+    // The receiver handles the bodies at their full size.
+    for (const offer of offers)
+      if (typeof offer === 'object' && typeof offer.body !== 'string')
+        bytes += offer.replica.size - offer.body.length;
     // Read enough to fill the reply at the average size so far. It then usually waits for the disk only twice.
     count = Math.ceil(((REPLICA_REPLY_BYTES - bytes) * replies.length) / bytes);
   }
@@ -169,7 +174,8 @@ async function offerReplica(
     if (request.purpose === 'copy') await deps.receivers.turn(replica, from);
     return offerContent(deps, from, { replica, chunks });
   }
-  const body = await readBody(deps.blobs, replica);
+  const content = await readBody(deps.blobs, replica);
+  const body = (request.acceptsZstd && compress(content)) || content;
   return { sentAt: deps.demand.now(), replica, chunks, body, receivers: [] };
 }
 

@@ -174,6 +174,9 @@ const FEATURES: readonly CharterFeature[] = [
       JSON.stringify(rule[setting as SettingName])?.match(names),
     ),
   ),
+  ruleFeature('requestHeaders.via', ({ requestHeaders }) =>
+    Object.keys(requestHeaders ?? {}).some((name) => name.toLowerCase() === 'via'),
+  ),
 ];
 
 /** Names of the features that this release can read. */

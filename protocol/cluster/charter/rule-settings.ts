@@ -32,8 +32,8 @@ export const REDIRECTS: readonly number[] = [301, 302, 303, 307, 308];
 
 /** Headers that frame a message or identify its bytes, or that PoPs exchange with their fronts. */
 const RESERVED = /^(?:content-(?:length|range|encoding)|presage-.*)$/;
-/** Headers with which Presage itself asks for parts and codings, revalidates, or detects loops. */
-const RESERVED_IN_REQUESTS = /^(?:host|via|expect|range|accept-encoding|if-.*)$/;
+/** Headers with which Presage itself asks for parts and codings, or revalidates. */
+const RESERVED_IN_REQUESTS = /^(?:host|expect|range|accept-encoding|if-.*)$/;
 
 /** A value that `read` converts, or refuses with an error that says what it expects. */
 export const readBy = <T>(read: (raw: unknown) => T) =>

@@ -120,7 +120,7 @@ const ORIGINS: Readonly<Record<number, (request: IncomingMessage) => Page>> = {
   9012: shopPage,
   9034: apiPage,
   9078: docsPage,
-  9403: (request) => (request.headers.via?.includes('pop2') ? [403] : shopPage(request)),
+  9403: (request) => (request.headers['cdn-loop']?.includes('pop2') ? [403] : shopPage(request)),
   9404: () => [404],
 };
 

@@ -201,7 +201,6 @@ describe('Proactive replication', () => {
     const browser = await get('/a', { 'accept-encoding': 'gzip, deflate, br, zstd' });
     expect(browser.bytes.toString()).toBe('br, gzip');
     expect(origin.seen).toHaveLength(1);
-    expect((await get('/a')).bytes.toString()).toBe('undefined');
   });
 
   it('stops pacing a replication when a client requests the resource', async () => {

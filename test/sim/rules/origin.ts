@@ -81,7 +81,7 @@ export class RecordingOrigin {
     const login = loginOf(headers) ?? this.#logins.get(connection);
     this.#logins.set(connection, login);
     const request = { method, host, target, headers, login, body: sent.body ? await text(sent.body) : '' };
-    const pop = Number(/pop-(\d+)$/.exec(headers.via ?? '')?.[1] ?? sender);
+    const pop = Number(/pop-(\d+)$/.exec(headers['cdn-loop'] ?? headers.via ?? '')?.[1] ?? sender);
     const shield = pop === sender ? undefined : sender;
     // A request that has left the PoP arrives even if it is cancelled.
     await pause(clock, delayMs);

@@ -34,12 +34,14 @@ describe('SharedForms', () => {
 
   it('lets threads compress a body only once', async () => {
     const memory = formsMemory(64 * 1024);
-    const [first, second] = [1, 2].map(
-      () => new Encodings({ metrics: new CountingMetrics(), shared: new SharedForms(memory) }),
+    const [first, second] = [1, 2].map(() =>
+      Object.assign(new Encodings({ metrics: new CountingMetrics() }), { shared: new SharedForms(memory) }),
     );
     const text = Buffer.alloc(10_000, 'text ');
-    const body = await buffer(bytesOf(first!.bodyOf(bodyInMemory(text), 'br', chunkHashOf(text))!.read()));
-    expect(second!.get(chunkHashOf(text), 'br')).toEqual(new Uint8Array(body));
-    expect(second!.get(chunkHashOf(text), 'gzip')).toBeUndefined();
+    const replica = { content: chunkHashOf(text), size: text.length, headers: [] } as never;
+    const original = { body: bodyInMemory(text), coding: 'identity', stored: { replica } as never };
+    const body = await buffer(bytesOf(first!.bodyOf(original, 'br')!.read()));
+    expect(second!.get(replica, 'br')).toEqual(new Uint8Array(body));
+    expect(second!.get(replica, 'gzip')).toBeUndefined();
   });
 });

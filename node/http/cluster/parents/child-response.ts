@@ -11,6 +11,7 @@ import {
   type ParentHead,
   type ParentPart,
 } from '../../../../protocol/replication/parent-messages.ts';
+import { compress } from '../../../platform/compression.ts';
 import type { Reply, Sent } from '../../cache/reply.ts';
 import type { Unsent } from '../../delivery/delivery.ts';
 import type { Signal } from '../../messages/cancellation.ts';
@@ -79,7 +80,10 @@ export class ChildResponse {
         begin();
         for (let at = 0; at < piece.length; at += PIECE_BYTES) {
           while (bytes + at >= this.#until) await this.#allowance();
-          await this.#send(piece.subarray(at, at + PIECE_BYTES));
+          const plain = piece.subarray(at, at + PIECE_BYTES);
+          // The compressed length of a response for one client could reveal a secret in it.
+          const packed = source.isReusable ? compress(plain) : undefined;
+          await this.#send(packed ? { kind: 'zstd', piece: packed } : plain);
           this.#signal.throwIfAborted();
         }
         bytes += piece.length;

@@ -6,7 +6,7 @@ import type { Fields } from '../../semantics/fields.ts';
 import { ADDRESS_FIELD, CREDENTIALS, isDropped } from '../../semantics/request-fields.ts';
 
 /** Fields that the client's PoP adds. A client's own are dropped. */
-const ADDED = new Set(['via', ADDRESS_FIELD, 'x-forwarded-host', 'x-forwarded-proto']);
+const ADDED = new Set([ADDRESS_FIELD, 'x-forwarded-host', 'x-forwarded-proto']);
 
 /** A site that verifies what PoPs send each other takes no byte before its hash. */
 export const streamsFromParents = ({ shield, verify = 'none' }: Site): boolean =>

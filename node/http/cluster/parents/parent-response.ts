@@ -6,6 +6,7 @@ import {
   type ParentEnd,
   type ParentHead,
 } from '../../../../protocol/replication/parent-messages.ts';
+import { decompress } from '../../../platform/compression.ts';
 import type { Fields } from '../../semantics/fields.ts';
 
 /** Maximum number of interim responses that are passed on. */
@@ -59,7 +60,8 @@ export class ParentResponse {
   }
 
   #take(bytes: Uint8Array): void {
-    const part = decodePart(bytes);
+    const sent = decodePart(bytes);
+    const part = 'piece' in sent ? decompress(sent.piece, PIECE_BYTES) : sent;
     if (part instanceof Uint8Array) {
       if (part.length === 0) return;
       this.#received += part.length;

@@ -173,7 +173,8 @@ describe.each(ROADS)('Through $name', (road) => {
       ['accept-language', 'de, en', 'en, de', false],
       ['accept-language', 'de, en;q=0.5', 'en, de;q=0.5', false],
       ['accept-encoding', 'gzip, br', 'br,gzip;q=0.8, deflate', true],
-      ['accept-encoding', 'gzip, br', 'gzip', false],
+      ['accept-encoding', 'gzip', 'gzip, br', false],
+      ['accept-encoding', 'gzip, br', 'gzip', true],
       ['accept-encoding', 'gzip;q=0', 'identity', true],
     ])('normalizes %s before comparing %s and %s', async (name, a, b, expected) => {
       const path = edge.path();

@@ -38,7 +38,7 @@ describe('follow', () => {
     );
     await edge.get('/file', { authorization: 'Bearer a', cookie: 'a=1', 'x-api-key': 'a', accept: '*/*' });
     const names = Object.keys(storage.seen[0]?.headers ?? {});
-    expect(names.toSorted()).toEqual(['accept', 'connection', 'host', 'via']);
+    expect(names.toSorted()).toEqual(['accept', 'cdn-loop', 'connection', 'host']);
   });
 
   it.each<[string, Record<string, string>, Record<string, string>]>([

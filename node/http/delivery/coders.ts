@@ -1,0 +1,96 @@
+import type { Transform } from 'node:stream';
+import { finished } from 'node:stream/promises';
+import { constants, createBrotliCompress, createGzip, createZstdCompress } from 'node:zlib';
+import { coded, PresageError } from '../../../protocol/core/errors.ts';
+import { type Body, decompressed } from '../formats/text.ts';
+import type { Coding } from '../semantics/codings.ts';
+import { TEXT_SIZES } from '../semantics/codings.ts';
+
+/** The most that gzip can expand. Brotli has no such bound: a kilobyte can hold a gigabyte. */
+const RATIO_MAX = 1_032;
+
+const {
+  BROTLI_PARAM_QUALITY,
+  BROTLI_PARAM_LGWIN,
+  BROTLI_PARAM_SIZE_HINT,
+  ZSTD_c_compressionLevel,
+  ZSTD_c_windowLog,
+} = constants;
+
+/**
+ * Encoders, which work in the thread pool. One for a stream serves a single client, so it is fast and has a small window,
+ * and it flushes each piece. The highest levels would take a hundred times as long, for a tenth of the bytes.
+ */
+export const ENCODERS: Readonly<
+  Record<Coding, { stored(size: number | undefined): Transform; stream(): Transform }>
+> = {
+  br: {
+    stored: (size = 0) =>
+      createBrotliCompress({ params: { [BROTLI_PARAM_QUALITY]: 6, [BROTLI_PARAM_SIZE_HINT]: size } }),
+    stream: () =>
+      createBrotliCompress({
+        params: { [BROTLI_PARAM_QUALITY]: 5, [BROTLI_PARAM_LGWIN]: 18 },
+        flush: constants.BROTLI_OPERATION_FLUSH,
+      }),
+  },
+  zstd: {
+    // Browsers refuse windows above 8 MiB (RFC 9659). Without the size, the encoder clears tables for the whole window.
+    stored: (pledgedSrcSize) =>
+      createZstdCompress({
+        pledgedSrcSize,
+        params: { [ZSTD_c_compressionLevel]: 9, [ZSTD_c_windowLog]: 21 },
+      }),
+    stream: () =>
+      createZstdCompress({
+        params: { [ZSTD_c_compressionLevel]: 3, [ZSTD_c_windowLog]: 18 },
+        flush: constants.ZSTD_e_flush,
+      }),
+  },
+  gzip: {
+    stored: () => createGzip({ level: 9 }),
+    stream: () => createGzip({ level: 4, flush: constants.Z_SYNC_FLUSH }),
+  },
+};
+
+/** Yields what an encoder makes of a body, piece by piece. Throws the error of the body. */
+export async function* encodedPieces(encoder: Transform, body: Body): AsyncGenerator<Uint8Array> {
+  const output: Uint8Array[] = [];
+  encoder.on('data', (piece) => output.push(piece));
+  const ended = finished(encoder);
+  ended.catch(() => undefined);
+  try {
+    for await (const piece of body) {
+      // An encoder that fails does not call back.
+      await Promise.race([new Promise((resolve) => encoder.write(piece, resolve)), ended]);
+      yield* output.splice(0);
+    }
+    encoder.end();
+    await ended;
+    yield* output;
+  } finally {
+    encoder.destroy();
+  }
+}
+
+/** Yields a body without its coding, only as fast as it is read. Throws `ORIGIN_PROTOCOL`, or the error of the body. */
+export async function* decodedPieces(body: Body, coding: string): AsyncGenerator<Uint8Array> {
+  let [read, yielded] = [0, 0];
+  async function* counted(): AsyncGenerator<Uint8Array> {
+    for await (const piece of body) {
+      read += piece.length;
+      yield piece;
+    }
+  }
+  try {
+    for await (const piece of decompressed(counted(), coding)) {
+      yielded += piece.length;
+      if (yielded > TEXT_SIZES.most + RATIO_MAX * read)
+        throw new PresageError('ORIGIN_PROTOCOL', `the body expands more than ${RATIO_MAX} times`);
+      yield piece;
+    }
+  } catch (error) {
+    // Some origins label an empty body, as of a redirect.
+    if (read > 0 || (error as NodeJS.ErrnoException).code !== 'Z_BUF_ERROR')
+      throw coded(error, 'ORIGIN_PROTOCOL');
+  }
+}

@@ -1,0 +1,179 @@
+import { randomBytes } from 'node:crypto';
+import { brotliCompressSync, brotliDecompressSync, constants, gunzipSync, gzipSync } from 'node:zlib';
+import { request } from 'undici';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
+import { startOrigin } from './origin.ts';
+
+const PAGE = Buffer.from(Array.from({ length: 3_000 }, (_, n) => `<p>line ${n % 997}</p>`).join(''));
+const BROWSER = { 'accept-encoding': 'gzip, deflate, br, zstd' };
+const COMPRESS = { site: { rules: [{ name: 'site', compress: true }] } };
+const DECODERS = { br: brotliDecompressSync, gzip: gunzipSync };
+
+/** Like nginx, the origin compresses only without Via, weakens the ETag, and states no Vary. */
+async function start(
+  {
+    body = PAGE,
+    coding = 'gzip',
+    coded = gzipSync(body, { level: 1 }),
+    fields = {},
+  }: { body?: Buffer; coding?: string; coded?: Buffer; fields?: object } = {},
+  setting: Partial<EdgeSetting> = {},
+) {
+  const origin = await startOrigin(({ headers }, response) => {
+    const head = { 'content-type': 'text/html', 'cache-control': 'max-age=100', etag: '"a"', ...fields };
+    if (headers['if-none-match']?.endsWith('"a"')) response.writeHead(304, head).end();
+    else if (!headers.via && headers['accept-encoding']?.includes(coding))
+      response.writeHead(200, { ...head, etag: 'W/"a"', 'content-encoding': coding }).end(coded);
+    else if (headers.range === 'bytes=10-19')
+      response
+        .writeHead(206, { ...head, 'content-range': `bytes 10-19/${body.length}` })
+        .end(body.subarray(10, 20));
+    else response.writeHead(200, { ...head, 'content-length': body.length }).end(body);
+  });
+  const under = await startEdge({ origin: origin.url, ...setting });
+  onTestFinished(async () => {
+    await under.close();
+    await origin.close();
+  });
+  const get = async (headers: Record<string, string> = {}, path = '/') => {
+    const answer = await request(under.url + path, { headers });
+    const bytes = Buffer.from(await answer.body.arrayBuffer());
+    await under.edge.fills.written();
+    const coding = answer.headers['content-encoding'] as keyof typeof DECODERS | undefined;
+    const plain = coding ? DECODERS[coding](bytes) : bytes;
+    const {
+      statusCode: status,
+      headers: { etag },
+    } = answer;
+    return {
+      status,
+      etag,
+      coding,
+      size: bytes.length,
+      isWhole: plain.equals(body),
+      start: String(plain.subarray(0, 10)),
+    };
+  };
+  return {
+    origin,
+    under,
+    get,
+    coded,
+    offers: () => origin.seen.map(({ headers }) => headers['accept-encoding']),
+  };
+}
+
+describe('An origin that compresses', () => {
+  it.each([0, 1])('sends a page once for all codings, with %i threads', async (threads) => {
+    const { get, offers } = await start({}, { threads });
+    const plain = { coding: undefined, isWhole: true, etag: 'W/"a"' };
+    expect(await Promise.all([get(), get(), get(BROWSER)])).toMatchObject([plain, plain, { coding: 'gzip' }]);
+    for (let round = 0; round < 4; round++) {
+      for (const accepted of ['identity', '*', 'gzip;q=0', 'zstd', 'deflate'])
+        expect(await get({ 'accept-encoding': accepted })).toMatchObject(plain);
+      for (const accepted of ['gzip', 'br, gzip'])
+        expect(await get({ 'accept-encoding': accepted })).toMatchObject({ coding: 'gzip', isWhole: true });
+    }
+    expect(await get({ 'if-none-match': 'W/"a"' })).toMatchObject({ status: 304 });
+    expect(offers()).toEqual(['br, gzip']);
+  });
+
+  it('revalidates the compressed page for a client without codings', async () => {
+    const { get, under, origin } = await start();
+    await get(BROWSER);
+    under.demand.push(200_000);
+    expect([await get(), await get(BROWSER)]).toMatchObject([
+      { coding: undefined, isWhole: true },
+      { coding: 'gzip' },
+    ]);
+    expect(origin.seen.map(({ headers }) => headers['if-none-match'])).toEqual([undefined, 'W/"a"']);
+  });
+
+  it('gives ranges of its own bytes, which then do not hide the compressed page', async () => {
+    const { get } = await start();
+    await get(BROWSER);
+    for (let round = 0; round < 3; round++)
+      expect(await get({ range: 'bytes=10-19' })).toMatchObject({
+        status: 206,
+        etag: '"a"',
+        start: String(PAGE.subarray(10, 20)),
+      });
+    expect(await get({ ...BROWSER, range: 'bytes=10-19' })).toMatchObject({
+      status: 200,
+      coding: 'gzip',
+      isWhole: true,
+    });
+  });
+
+  it.each<[string, Record<string, string>, string, object]>([
+    ['a download', {}, '/table.csv', {}],
+    ['a call of an API', { accept: 'application/json' }, '/', {}],
+    ['a request with a session', { cookie: 'session=1' }, '/', {}],
+    ['a request with no-transform', { 'cache-control': 'no-transform' }, '/', {}],
+    ['a response with no-transform', {}, '/', { 'cache-control': 'max-age=100, no-transform' }],
+    ['a response with a digest', {}, '/', { 'repr-digest': 'sha-256=:AAAA:' }],
+  ])('sends its own bytes and strong validator for %s', async (_, headers, path, fields) => {
+    const { get } = await start({ fields });
+    for (let round = 0; round < 2; round++)
+      expect(await get(headers, path)).toMatchObject({ coding: undefined, isWhole: true, etag: '"a"' });
+  });
+
+  it('is asked once for a private page, and from then on as its client asks', async () => {
+    const { get, offers } = await start({ fields: { 'cache-control': 'private' } }, COMPRESS);
+    for (let round = 0; round < 2; round++)
+      expect(await get()).toMatchObject({ coding: undefined, isWhole: true });
+    expect(await get({ ...BROWSER, cookie: 'session=1' })).toMatchObject({ coding: 'gzip', isWhole: true });
+    expect(offers()).toEqual(['br, gzip', undefined, 'br, gzip']);
+  });
+
+  it('sends a text of over 8 MiB as it is, once that size is known', async () => {
+    const { get } = await start({ body: Buffer.alloc(9 << 20, PAGE) });
+    expect(await get()).toMatchObject({ coding: undefined, isWhole: true });
+    await expect.poll(() => get()).toMatchObject({ isWhole: true, etag: '"a"' });
+    expect(await get(BROWSER)).toMatchObject({ coding: 'gzip', isWhole: true });
+  });
+
+  it.each([
+    [
+      'expands without bounds',
+      'br',
+      () => brotliCompressSync(Buffer.alloc(32 << 20), { params: { [constants.BROTLI_PARAM_QUALITY]: 4 } }),
+    ],
+    ['is cut', 'gzip', () => gzipSync(PAGE).subarray(0, -100)],
+  ])('cannot pass off a body that %s as complete', async (_, coding, coded) => {
+    const { get } = await start({ coding, coded: coded() });
+    await expect(get()).rejects.toThrow();
+    await expect.poll(() => get()).toMatchObject({ isWhole: true });
+  });
+
+  it('gets Via only from a rule, or with a request that is passed on', async () => {
+    const rules = [{ name: 'via', path: ['/via'], requestHeaders: { Via: '1.1 cdn' } }];
+    const { get, origin } = await start({}, { site: { rules } });
+    await get({ via: '1.1 office' });
+    await get({ via: '1.1 office', cookie: 'session=1' }, '/me');
+    await get({}, '/via');
+    expect(origin.seen.map(({ headers }) => headers.via)).toEqual([undefined, '1.1 office', '1.1 cdn']);
+    const own = String(origin.seen[0]?.headers['cdn-loop']);
+    expect(await get({ 'cdn-loop': `other, ${own}` })).toMatchObject({ status: 508 });
+    expect(await get({ 'cdn-loop': `${own}1` })).toMatchObject({ status: 200 });
+  });
+});
+
+describe('The form for browsers', () => {
+  it.each(['gzip', 'none'])('is made when a file with the coding %s arrives', async (coding) => {
+    const { get, under, coded } = await start({ coding }, COMPRESS);
+    await get(BROWSER);
+    await expect
+      .poll(() => under.metrics.counts.get('edge_compressed_total br stored'), { interval: 5 })
+      .toBe(1);
+    const hit = await get(BROWSER);
+    expect(hit).toMatchObject({ coding: 'br', isWhole: true });
+    expect(hit.size).toBeLessThan(coded.length);
+  });
+
+  it('is not sent if it is no smaller', async () => {
+    const { get } = await start({ body: randomBytes(5_000), coding: 'none' }, COMPRESS);
+    await expect.poll(() => get(BROWSER), { interval: 5 }).toMatchObject({ coding: undefined, size: 5_000 });
+  });
+});
