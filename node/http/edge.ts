@@ -29,6 +29,7 @@ import { type ListenerGroup, Listeners } from './listeners/listeners.ts';
 import { type FindEncoded, MemoryHits } from './memory-hits.ts';
 import type { HttpRequest, HttpResponse } from './messages/messages.ts';
 import { Misses } from './misses/misses.ts';
+import { EarlyHints } from './prefetch/early-hints.ts';
 import { ListedFiles } from './prefetch/listed-files.ts';
 import { Prefetcher } from './prefetch/prefetcher.ts';
 import { Refresher } from './prefetch/refresher.ts';
@@ -148,6 +149,7 @@ export class Edge {
       exchanges,
       authorizer: new Authorizer(context),
       proxy: new OriginProxy(context, resolver, misses),
+      hints: new EarlyHints(context, lookup, prefetcher.reader),
       cache,
       confirmations: new Confirmations(context, cache),
       misses,

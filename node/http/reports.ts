@@ -55,9 +55,12 @@ export class Reports {
   }
 
   /**
-   * Returns the reply to deliver. Advice and shadow mode compare the bodies of some, which are gone after the delivery.
+   * Returns the reply to deliver. Prefetching, advice and shadow mode read the bodies of some, which are gone after the delivery.
    */
-  watched(exchange: OpenExchange, reply: Reply): WatchedReply {
+  watched(exchange: OpenExchange, chosen: Reply): WatchedReply {
+    const reply = this.#context.options.makesBackgroundRequests
+      ? this.#ahead.prefetcher.sending(exchange, exchange.at, chosen)
+      : chosen;
     this.#context.noticeSidecar(exchange.resolved, { status: reply.status, headers: reply.fields });
     this.witness.received(reply, exchange.startedAt);
     return withWaitRecorded(
@@ -96,7 +99,7 @@ export class Reports {
     if (kind === 'revalidated') this.responses.countRevalidation(resolved.site.id);
     // A request with a weight has passed the tap of its thread.
     if (weight === undefined) this.#tap.served(client, requested, served, waitMs, now);
-    if (kind === 'hit') this.#checks.spots.countHits(resolved.site.id, count ?? 1);
+    if (kind === 'hit') this.#checks.spots.countHits(resolved, count ?? 1);
     const isCacheable = kind === 'hit' || kind === 'stale' || source.isReusable === true;
     if (!isCacheable) this.sample.countUncacheable(resolved.site.id, count);
     const shareable = source.isReusable === true && !request.hasAuthorization && !resolved.signed;

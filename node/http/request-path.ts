@@ -1,5 +1,6 @@
 import type { Admission, AdmissionVerdict, Arrived, Refusal } from './admission/admission.ts';
 import type { Admitted, Exchange } from './admission/exchange.ts';
+import { takesHints } from './admission/exchange.ts';
 import type { Cache, Found } from './cache/cache.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { PendingLease } from './cache/lease-issuer.ts';
@@ -15,6 +16,7 @@ import type { MemoryHits } from './memory-hits.ts';
 import type { ClientSocket } from './messages/messages.ts';
 import { PreparedResponse } from './messages/prepared-response.ts';
 import type { Misses } from './misses/misses.ts';
+import type { EarlyHints } from './prefetch/early-hints.ts';
 import type { Authorizer } from './proxy/authorizer.ts';
 import type { OriginProxy } from './proxy/proxy.ts';
 import type { Reports } from './reports.ts';
@@ -28,6 +30,7 @@ export interface Parts {
   readonly exchanges: Exchanges;
   readonly proxy: OriginProxy;
   readonly authorizer: Authorizer;
+  readonly hints: EarlyHints;
   readonly cache: Cache;
   readonly checks: Checks;
   readonly confirmations: Confirmations;
@@ -89,11 +92,12 @@ export function handle(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmi
 
 /** Finds the reply, without writing to the client. */
 async function choose(parts: Parts, exchange: OpenExchange): Promise<Reply> {
-  const { proxy, authorizer, misses, checks } = parts;
+  const { proxy, authorizer, hints, misses, checks } = parts;
   const { request, resolved, action } = exchange;
   if (action?.kind === 'respond') return fixedReply(resolved, action);
   const limited = request.rate && replyAboveRate(request.rate);
   if (limited) return limited;
+  if (takesHints(exchange)) await hints.send(exchange);
   if (exchange.bypass) return proxy.forward(exchange);
   const refusal = request.needsForwardAuth && (await authorizer.refusalOf(exchange));
   if (refusal) return refusal;

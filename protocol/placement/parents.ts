@@ -50,14 +50,19 @@ export function throughParent(peer: FetchSource, origin: FetchSource, nearerMs: 
 /**
  * Returns why a client's miss should go through a parent, if it should. `sizes` are those of similar files. A file that
  * resembles none may be large.
+ *
+ * The parts of a page are missed all at once, and the slowest decides. Directly, each would need a connection of its own,
+ * and text might come uncompressed. So one that `isPart` takes a parent that lies on its way.
  */
 export function whyParent(
   { peer, through }: { readonly peer: FetchSource; readonly through: FetchSource },
   origin: FetchSource,
   sizes: readonly number[],
-): 'near' | 'large' | 'faster' | undefined {
+  isPart = false,
+): 'near' | 'part' | 'large' | 'faster' | undefined {
   if (isNear(peer)) return 'near';
   if (through.firstByteMs > DETOUR_MAX * origin.firstByteMs) return undefined;
+  if (isPart && (1 - GAIN_MIN) * through.firstByteMs <= origin.firstByteMs) return 'part';
   const total = (of: (size: number) => number) => sizes.reduce((sum, size) => sum + of(size), 0);
   if (total((size) => size) >= sizes.length * LARGE_BYTES) return 'large';
   const directMs = total((size) => costMs(origin, size));

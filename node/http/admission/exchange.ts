@@ -1,4 +1,5 @@
 import type { Writable } from 'node:stream';
+import { prefetchesFromOrigin } from '../../../protocol/cluster/charter/charter.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import type { ChildRequest } from '../../../protocol/replication/parent-messages.ts';
@@ -42,3 +43,12 @@ export interface Exchange extends Admitted {
   /** Passes on an interim response of the origin, unless the final one has begun. */
   interim(status: number, fields: Fields): void;
 }
+
+/** Whether a request may get early hints. Browsers act on them only for a navigation over HTTP/2. */
+export const takesHints = ({ request, resolved, bypass }: Admitted): boolean =>
+  request.head.httpVersionMajor === 2 &&
+  prefetchesFromOrigin(resolved.site) &&
+  request.lines('sec-fetch-dest')[0] === 'document' &&
+  request.method === 'GET' &&
+  !request.isFromFront &&
+  (!bypass || bypass === 'rule');

@@ -127,6 +127,7 @@ export interface ParentRoute {
 /** A request that another PoP may see. */
 export interface LeavingRequest {
   readonly lane: 'anonymous';
+  readonly purpose?: string;
   readonly resolved: Resolved;
   readonly headers: Fields;
 }

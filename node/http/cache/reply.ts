@@ -31,8 +31,8 @@ export interface Reply {
   ended?(sent: Sent): void;
   /** Returns the size that counts for the demand, unless the body or Content-Range tell it. Call it after the last write. */
   size?(): number;
-  /** Returns the response for the prefetcher, unless it is stored. */
-  content?(sent: Sent): Content | undefined;
+  /** Returns the response of a fill for the prefetcher: while it arrives, or after it has been `sent`. */
+  content?(sent?: Sent): Content | undefined;
 }
 
 /** A body in memory, on disk, in slices, or still arriving. */
@@ -67,8 +67,8 @@ export interface Sent {
 /** A response that can be scanned for parts. */
 export interface Content {
   readonly headers: Fields;
-  /** Hash of the body, if it is stored. */
-  readonly hash?: BlobHash;
+  /** Hash of the body, if it is stored or being stored. */
+  readonly hash?: BlobHash | Promise<BlobHash | undefined>;
   read(): Body;
 }
 

@@ -5,6 +5,7 @@ import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { deciderOf, effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
 import { candidateOf, shadowOfRule } from '../../../protocol/sites/shadow-rules.ts';
 import type { Admitted } from '../admission/exchange.ts';
+import { takesHints } from '../admission/exchange.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import { BODY_BYTES_MAX, traitsOfRequest } from './samples.ts';
@@ -15,6 +16,8 @@ export const SHADOW_RATE: Rate = { perSecond: 200, burst: 5_000 };
 const LOOK_RATE: Rate = { perSecond: 100, burst: 5_000 };
 /** Hits that a thread leaves to the main thread, which decides whether they are checked. */
 const OFFER_RATE: Rate = { perSecond: 2, burst: 200 };
+/** Navigations that leave the fast path for their early hints. In a crowd, the processor is better spent on hits. */
+const HINT_RATE: Rate = { perSecond: 100, burst: 200 };
 /** Time for which an empty budget is not asked again, real ms. */
 const REST_MS = 100;
 /** The trait of all requests. */
@@ -28,12 +31,14 @@ export interface Chooser {
 }
 
 /**
- * Takes the few hits that shadow mode or a spot check needs off the fast path. Each thread has one. Creates no promise.
+ * Takes the few hits that shadow mode, early hints or a spot check need off the fast path. Each thread has one.
+ * Creates no promise.
  */
 export class Picker {
   readonly #chooser: Chooser;
   readonly #looks = new TokenBucket(LOOK_RATE, 0);
   readonly #shadowed = new TokenBucket(SHADOW_RATE, 0);
+  readonly #hinted = new TokenBucket(HINT_RATE, 0);
   readonly #isTried = new WeakMap<Resolved, boolean>();
   readonly #taken = new WeakSet<Admitted['request']>();
   #restsUntil: number;
@@ -45,7 +50,10 @@ export class Picker {
 
   /** `now` is monotonic ms. */
   takes(admitted: Admitted, stored: StoredResponse, now: number): boolean {
-    const takes = this.takesForShadow(admitted.resolved, now) || this.takesForCheck(admitted, stored, now);
+    const takes =
+      this.takesForShadow(admitted.resolved, now) ||
+      this.takesForHints(admitted, now) ||
+      this.takesForCheck(admitted, stored, now);
     if (takes) this.#taken.add(admitted.request);
     return takes;
   }
@@ -58,6 +66,10 @@ export class Picker {
     if (resolved.site.trial === undefined) return false;
     if (!this.#isTried.has(resolved)) this.#isTried.set(resolved, mayBeShadowed(resolved));
     return this.#isTried.get(resolved) === true && this.#shadowed.take(now);
+  }
+
+  takesForHints(admitted: Admitted, now: number): boolean {
+    return takesHints(admitted) && this.#hinted.take(now);
   }
 
   takesForCheck(admitted: Admitted, stored: StoredResponse, now: number): boolean {

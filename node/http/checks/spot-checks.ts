@@ -103,8 +103,11 @@ export class SpotChecks implements Chooser {
   }
 
   /** Counts the hits of all threads, which pay for the checks. */
-  countHits(site: SiteId, hits: number): void {
-    (this.#schedules.get(site) ?? this.#schedules.set(site, new Schedule()).get(site))?.earn(hits);
+  countHits({ site: { id: site }, key }: Resolved, hits: number): void {
+    (this.#schedules.get(site) ?? this.#schedules.set(site, new Schedule()).get(site))?.earn(
+      hits,
+      !namesFile(key),
+    );
   }
 
   forget(site: SiteId): void {
@@ -132,8 +135,9 @@ export class SpotChecks implements Chooser {
     const kinds = kindsOf(resolved, stored, traits);
     const network = client.prefixHash;
     const isMinor = namesFile(key) && !/json|[/]xml/.test(stored.contentType ?? '');
-    if (!schedule.isDue(kinds, network, isMinor) || !this.#mayAsk(admitted, now)) return false;
-    schedule.checked(kinds, isMinor);
+    const page = namesFile(key) ? undefined : { traits };
+    if (!schedule.isDue(kinds, network, isMinor, page) || !this.#mayAsk(admitted, now)) return false;
+    schedule.checked(kinds, isMinor, page);
     const variant = replica.variant.replace(ABSENT, '');
     const refill = repeatedRequest(this.#context, site, { key, key16, variant, clientHeaders });
     const control = refill && this.#fromClient(refill, admitted, stored);

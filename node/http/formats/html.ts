@@ -1,6 +1,7 @@
 import { scanCss } from './css.ts';
 import { isLoaded } from './links.ts';
-import { type Attributes, markupEvents } from './markup.ts';
+import { type Attributes, MarkupParser } from './markup.ts';
+import type { Blocker, Scanner } from './outline.ts';
 import { absolute, type Outline } from './outline.ts';
 
 /** Elements whose content browsers do not load. */
@@ -12,28 +13,61 @@ const CANDIDATE = /([^\s,](?:\S*[^\s,])?)(?:,|\s([^,]*)|$)/g;
 const CANDIDATES_MAX = 16;
 const SRCSET_LENGTH_MAX = 8_192;
 
-/** Finds what a browser loads with a page: style sheets, scripts, images and playlists. */
-export function* scanHtml(text: string, outline: Outline): Generator<void, void> {
-  let inertDepth = 0;
-  let sources: Attributes[] = [];
-  for (const event of markupEvents(text, { xmlMode: false })) {
-    if (outline.isFull) return;
-    if (event.type === 'pause') yield;
-    else if (INERT.has(event.name)) inertDepth += event.type === 'open' ? 1 : -1;
-    else if (inertDepth > 0) continue;
-    else if (event.type === 'open') {
-      const { name, attributes } = event;
-      scanElement(name, attributes, outline);
-      // Only the `img` of a picture determines whether browsers load it at once.
-      if (name === 'source' && attributes.srcset && sources.length < CANDIDATES_MAX) sources.push(attributes);
-      else if (name === 'img') {
-        if (attributes.loading !== 'lazy') scanImage(attributes, sources, outline);
-        sources = [];
-      }
-      if (attributes.style?.includes('url(')) yield* scanCss(attributes.style, outline);
-    } else if (event.name === 'style') yield* scanCss(event.text, outline);
-    else if (event.name === 'picture') sources = [];
+/** Finds what a browser loads with a page: style sheets, scripts, images and playlists. It takes the page piece by piece. */
+export class PageScanner {
+  readonly #parser = new MarkupParser({ xmlMode: false });
+  readonly #outline: Outline;
+  #inertDepth = 0;
+  #isInBody = false;
+  #sources: Attributes[] = [];
+
+  constructor(outline: Outline) {
+    this.#outline = outline;
   }
+
+  *scan(piece: string): Generator<void, void> {
+    const outline = this.#outline;
+    for (const event of this.#parser.steps(piece)) {
+      if (outline.isFull) return;
+      if (event.type === 'pause') yield;
+      else if (INERT.has(event.name)) this.#inertDepth += event.type === 'open' ? 1 : -1;
+      else if (this.#inertDepth > 0) continue;
+      else if (event.type === 'open') yield* this.#open(event.name, event.attributes);
+      else if (event.name === 'style') yield* scanCss(event.text, outline);
+      else if (event.name === 'picture') this.#sources = [];
+    }
+  }
+
+  *#open(name: string, attributes: Attributes): Generator<void, void> {
+    const outline = this.#outline;
+    this.#isInBody ||= name === 'body';
+    const blocker = this.#isInBody ? undefined : blockerOf(name, attributes);
+    if (blocker) outline.addBlocker(name === 'link' ? attributes.href : attributes.src, blocker);
+    else scanElement(name, attributes, outline);
+    // Only the `img` of a picture determines whether browsers load it at once.
+    if (name === 'source' && attributes.srcset && this.#sources.length < CANDIDATES_MAX)
+      this.#sources.push(attributes);
+    else if (name === 'img') {
+      if (attributes.loading !== 'lazy') scanImage(attributes, this.#sources, outline);
+      this.#sources = [];
+    }
+    if (attributes.style?.includes('url(')) yield* scanCss(attributes.style, outline);
+  }
+}
+
+export const scanHtml: Scanner = (text, outline) => new PageScanner(outline).scan(text);
+
+/** Describes an element of the head if every browser with a screen waits for its file. */
+function blockerOf(name: string, attributes: Attributes): Blocker | undefined {
+  const { rel = '', media = '', type = '', crossorigin, disabled, async, defer, nomodule } = attributes;
+  if ((disabled ?? async ?? defer ?? nomodule) !== undefined || crossorigin === 'use-credentials')
+    return undefined;
+  const isCrossOrigin = crossorigin !== undefined;
+  if (name === 'link' && /^stylesheet$/i.test(rel) && /^(?:all|screen)?$/i.test(media))
+    return { as: 'style', isCrossOrigin };
+  return name === 'script' && /^(?:\w+\/javascript)?$/i.test(type)
+    ? { as: 'script', isCrossOrigin }
+    : undefined;
 }
 
 /** With a `srcset` or `sources`, `src` is just one more size, which few browsers choose. */

@@ -44,6 +44,14 @@ export class MarkupParser {
     return this.#events.splice(0);
   }
 
+  /** Like `write`, in short steps. Stops early if elements are nested too deeply. */
+  *steps(source: string): Generator<MarkupEvent> {
+    for (let at = 0; at < source.length && !this.isTooDeep; at += STEP) {
+      yield* this.write(source.slice(at, at + STEP));
+      yield { type: 'pause' };
+    }
+  }
+
   #add(event: MarkupEvent, deeper: number): void {
     this.#depth += deeper;
     this.#events.push(event);
@@ -51,14 +59,10 @@ export class MarkupParser {
   }
 }
 
-/** Parses HTML or XML step by step. Stops early if elements are nested too deeply. */
+/** Parses HTML or XML step by step. */
 export function* markupEvents(
   source: string,
   options: { readonly xmlMode: boolean },
 ): Generator<MarkupEvent> {
-  const parser = new MarkupParser(options);
-  for (let at = 0; at < source.length && !parser.isTooDeep; at += STEP) {
-    yield* parser.write(source.slice(at, at + STEP));
-    yield { type: 'pause' };
-  }
+  yield* new MarkupParser(options).steps(source);
 }

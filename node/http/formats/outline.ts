@@ -21,6 +21,13 @@ export interface Track {
   readonly isDefault: boolean;
 }
 
+/** A style sheet or script without which a browser paints nothing. */
+export interface Blocker {
+  readonly as: 'style' | 'script';
+  /** Whether it is requested with CORS. */
+  readonly isCrossOrigin: boolean;
+}
+
 /** Adds what `text` refers to to `outline`. Yields after each short step, so that the caller can pause or stop. */
 export type Scanner = (text: string, outline: Outline) => Generator<void, void>;
 
@@ -30,6 +37,8 @@ export class Outline {
   base: string;
   /** Absolute URLs that clients request right after the response, in document order. */
   readonly parts = new Set<string>();
+  /** Those of `parts` that block the first paint. */
+  readonly blockers = new Map<string, Blocker>();
   /**
    * Absolute URLs of responsive images, of which a browser loads one each. Every URL has its *slot*: the conditions under
    * which it is chosen, such as `640w` with certain `sizes`.
@@ -56,6 +65,14 @@ export class Outline {
   add(reference: string | undefined, base = this.base): void {
     const url = this.isFull ? undefined : absolute(reference, base);
     if (url) this.parts.add(url.href);
+  }
+
+  /** Like `add`, for a part that blocks the first paint. */
+  addBlocker(reference: string | undefined, blocker: Blocker): void {
+    const url = this.isFull ? undefined : absolute(reference, this.base);
+    if (!url) return;
+    this.parts.add(url.href);
+    this.blockers.set(url.href, blocker);
   }
 
   /** Adds a size of an image, unless the reference is invalid or known, or there are too many. */

@@ -4,6 +4,7 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 
 /** Maximum number of bytes that are read from a body, both before and after decompression. */
 export const TEXT_BYTES_MAX = 1024 * 1024;
+const TEXT_PIECE_BYTES = 8 * 1024;
 
 export type Body = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
@@ -21,6 +22,14 @@ export async function readText(body: Body, coding = 'identity'): Promise<{ text:
   for await (const piece of limited(decompressed(limited(body), coding))) pieces.push(piece);
   const bytes = Buffer.concat(pieces);
   return { text: new TextDecoder().decode(bytes), isWhole: bytes.length < TEXT_BYTES_MAX };
+}
+
+/** Like `readText`, but yields the text as it arrives. */
+export async function* textPieces(body: Body, coding: string): AsyncGenerator<string> {
+  const decoder = new TextDecoder();
+  for await (const piece of limited(decompressed(limited(body), coding)))
+    for (let at = 0; at < piece.length; at += TEXT_PIECE_BYTES)
+      yield decoder.decode(piece.subarray(at, at + TEXT_PIECE_BYTES), { stream: true });
 }
 
 /** Undoes a content coding. Throws if it is unknown. */

@@ -19,7 +19,6 @@ import { extentOf } from '../fills/fill-request.ts';
 import type { Fills, Joined } from '../fills/fills.ts';
 import { WINDOW_BYTES } from '../fills/streaming-body.ts';
 import { formatOf } from '../formats/formats.ts';
-import { TEXT_BYTES_MAX } from '../formats/text.ts';
 import { discard } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { passedReply } from '../proxy/pass.ts';
@@ -49,8 +48,6 @@ import type { MarkerKeeper } from './markers.ts';
 
 /** Maximum distance of a range from the bytes that a fill has received. Ranges further ahead are fetched separately. */
 const AHEAD_MAX_BYTES = 4 * 1024 * 1024;
-/** Maximum number of uncacheable responses that are held in memory for scanning. */
-const RECORDINGS_MAX = 32;
 
 /** The source of a reply whose fill has ended with a replica. */
 export const OBTAINED = {
@@ -105,7 +102,6 @@ export class Outcomes {
   readonly #cache: Cache;
   readonly #fills: Fills;
   readonly #markers: MarkerKeeper;
-  #recordings = 0;
 
   constructor(context: EdgeContext, cache: Cache, fills: Fills, markers: MarkerKeeper) {
     this.#markers = markers;
@@ -283,11 +279,12 @@ export class Outcomes {
       size: () => length ?? body.length,
       content: (sent) => {
         // After a range, the rest may take long to arrive.
-        const isRead = (sent.isComplete && sent.status === status) || sent.bytes === length;
+        const isRead = !sent || (sent.isComplete && sent.status === status) || sent.bytes === length;
         // Only the first client scans a body. It need not be the leader, which may be a child or may have left.
         if (!isRead || (fill.isScanned && formatOf(exchange.resolved.path, headers))) return undefined;
         fill.isScanned = true;
-        return { headers, read: () => bytesOf(body.read()) };
+        const hash = streaming.stored.then((replica) => replica?.content);
+        return { headers, hash, read: () => bytesOf(body.read()) };
       },
     };
   }
@@ -333,7 +330,7 @@ export class Outcomes {
     const size = rangeIn(response)?.size;
     const fits = size !== undefined && size <= this.#context.options.maxObjectBytes;
     if (outcome.why !== 'partial' && !isDistress(response.status)) this.#markers.end(exchange.resolved);
-    if (wanted.crossed) return this.passAndRecord(exchange, response, source);
+    if (wanted.crossed) return passedReply(this.#context, exchange, response, source);
     if (wanted.ownRange) {
       if (fits && this.#fills.slicer.isStorable(wanted, response)) record.unsliced = 'fetch';
       else if (size !== undefined && !wanted.uncollapsed) record.unsliced = 'pass';
@@ -351,7 +348,7 @@ export class Outcomes {
       return undefined;
     }
     if (!isUnmodified(exchange.request, wanted, response))
-      return this.passAndRecord(exchange, response, source);
+      return passedReply(this.#context, exchange, response, source);
     discard(response);
     const fields = response.headers.filter(([name]) => name !== 'content-length');
     return { status: 304, fields, body: NO_BODY, source: { kind: 'pass', ...source } };
@@ -366,34 +363,6 @@ export class Outcomes {
     if ((exchange.request.range ?? 'bytes=0-') === 'bytes=0-') return undefined;
     const source = { kind: 'miss', why, detail: 'partial' } as const;
     return this.#cache.partialReply(exchange, source) ?? forwardRead(this.#context, exchange, source);
-  }
-
-  /** Passes a response on and keeps the start of its body, because an uncacheable page may have cacheable parts. */
-  passAndRecord(exchange: Exchange, response: OriginResponse, source: Omit<Source, 'kind'>): Reply {
-    const { headers } = response;
-    const { site, path } = exchange.resolved;
-    const { signal } = exchange.permit;
-    if (
-      !this.#context.prefetches(site) ||
-      !formatOf(path, headers) ||
-      this.#recordings >= RECORDINGS_MAX ||
-      signal.aborted
-    )
-      return passedReply(this.#context, exchange, response, source);
-    const pieces: Buffer[] = [];
-    let length = 0;
-    this.#recordings += 1;
-    signal.addEventListener('abort', () => {
-      this.#recordings -= 1;
-    });
-    const add = (piece: Buffer) => {
-      if (length < TEXT_BYTES_MAX) pieces.push(piece);
-      length += piece.length;
-    };
-    return {
-      ...passedReply(this.#context, exchange, response, source, { add }),
-      content: ({ isComplete }) => (isComplete ? { headers, read: () => pieces } : undefined),
-    };
   }
 
   /** Returns the reply with a stale response, in place of the origin's failure. */

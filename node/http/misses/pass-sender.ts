@@ -24,6 +24,7 @@ import { Cancellation } from '../messages/cancellation.ts';
 import { BORROWED } from '../origins/background.ts';
 import { discard } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
+import { passedReply } from '../proxy/pass.ts';
 import type { CachePolicy, NotStored } from '../semantics/cache-policy.ts';
 import { isWithheld, whyNotStored } from '../semantics/cache-policy.ts';
 import type { Fields } from '../semantics/fields.ts';
@@ -203,7 +204,7 @@ export class PassSender {
     cancel: () => void,
   ): Reply | Promise<Reply | undefined> {
     const { miss, sent } = pass;
-    const { markers, outcomes } = this.#parts;
+    const { markers } = this.#parts;
     const { exchange } = miss;
     const { request, resolved } = exchange;
     const { status, length = 0 } = fetched.response;
@@ -221,7 +222,7 @@ export class PassSender {
     const response = hasChanged ? fetched.response : this.#learn(pass, fetched, policy, detail);
     if (sent.isRestored && !miss.isBackground) request.restore();
     const source = { why: miss.why, originStatus: status, detail: detail ?? 'partial', marker: miss.marker };
-    return outcomes.passAndRecord(exchange, response, source);
+    return passedReply(this.#context, exchange, response, source);
   }
 
   #stored(

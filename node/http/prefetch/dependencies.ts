@@ -119,7 +119,10 @@ export class Dependencies {
     wanted.readAt = now + REPEAT_MS;
     this.#waiting.set(resolved.key16, async () => {
       const whole = await this.#withSlices(resolved, content, wanted);
-      const references = await this.#reader.read(resolved, whole, 'npm', [...wanted.ranges.keys()]);
+      const references = await this.#reader.read(resolved, whole, {
+        format: 'npm',
+        wanted: [...wanted.ranges.keys()],
+      });
       // The client's own request is another chance.
       if (!references) wanted.readAt = 0;
       for (const { key, range } of references?.dependencies ?? [])

@@ -1,27 +1,34 @@
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { prefetchesFromOrigin } from '../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { lasts } from '../../../protocol/core/clock-steps.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import type { PartKind } from '../../../protocol/placement/replication-accounts.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
+import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
+import type { Exchange } from '../admission/exchange.ts';
 import type { CountedRequest, Resolved } from '../admission/request.ts';
 import type { Resolver } from '../admission/resolver.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Served } from '../cache/observation.ts';
-import type { Content } from '../cache/reply.ts';
+import type { Content, Reply } from '../cache/reply.ts';
 import type { Cacheability } from '../fills/cacheability.ts';
 import type { Fills } from '../fills/fills.ts';
-import { fieldsSelecting } from '../fills/requests.ts';
+import { fieldsSelecting, resolvedKey } from '../fills/requests.ts';
 import { type Format, formatOf } from '../formats/formats.ts';
 import { PARTS_MAX } from '../formats/outline.ts';
+import { headerOf } from '../messages/messages.ts';
 import { packHeaders, unpackHeaders } from '../semantics/client-headers.ts';
 import { type Fields, firstOf, withoutFields } from '../semantics/fields.ts';
+import { browserAccept } from './browser-accept.ts';
 import { Dependencies, isForInstaller } from './dependencies.ts';
 import { ImageSizes } from './image-sizes.ts';
 import { LazyScripts } from './lazy-scripts.ts';
 import { LivePlaylists } from './live.ts';
+import { followed } from './passed-content.ts';
 import { Playback } from './playback.ts';
 import { Reader, type References } from './reader.ts';
 import type { Refresher } from './refresher.ts';
@@ -30,13 +37,15 @@ import { UsualVariants } from './usual-variants.ts';
 // Prefetching. Content often names the next requests: the parts of a page, the layers of an image, the dependencies of
 // a package, or the segments of a stream. At a cold PoP, a client would pay for one miss after another.
 //
-// A client gets /index.html, which names a style sheet, which names a font. The page is scanned after its delivery, and
-// the style sheet when it arrives. So the font can be stored before the browser requests it. This file only proposes
+// A client gets /index.html, which names a style sheet, which names a font. The page is scanned while it arrives, and
+// the style sheet when it is stored. So the font can be stored before the browser requests it. This file only proposes
 // URLs. The replicator decides which of them are fetched.
 //
 // - By default, only files that a peer stores are prefetched. Prefetching from the origin needs `prefetch = true` or a
 //   preset, because a URL may work only once, or its file may be incomplete.
-// - Nothing is prefetched for a request with Authorization, or for an unshareable response to an identified client.
+// - Nothing is prefetched for a request with Authorization.
+// - A personal page may name personal files. Only its style sheets, scripts and fonts under `stripCookies` are taken,
+//   because the client's own requests for those would lose their cookies too.
 // - A prefetch has no cookies, and stores only a 200.
 // - URLs whose responses were not reusable are skipped, and so are similar ones (`fills/cacheability.ts`).
 
@@ -44,8 +53,9 @@ import { UsualVariants } from './usual-variants.ts';
 const REPEAT_MS = 30_000;
 /** The same for live playlists, whose hits show that clients still watch. */
 const REPEAT_LIVE_MS = 500;
-/** Maximum length of a chain of prefetches, such as style sheet, imported style sheet, font. */
-const DEPTH_MAX = 3;
+/** Maximum length of a chain of prefetches, such as a style sheet, a few nested imports and a font. */
+const DEPTH_MAX = 5;
+const CODE_OR_FONT = /^[^?]*\.(?:css|m?js|woff2?|[ot]tf)(?:\?|$)/i;
 const ORDERED_MAX = 4_096;
 /** How often a live playlist that arrives stale is checked. */
 const CHECKS_PER_UPDATE = 4;
@@ -60,6 +70,10 @@ interface PrefetchChain {
   readonly depth: number;
   /** Whether the URLs that the response names may be personal. */
   readonly isLocal: boolean;
+  /** Whether the chain has started at a personal page. */
+  readonly isPersonal?: boolean;
+  /** The client's Accept for the page or style sheet at the start of the chain. */
+  readonly accept?: string | undefined;
   /** See `Part.fields`. */
   readonly fields: Fields;
   readonly clientHeaders: string;
@@ -68,11 +82,11 @@ interface PrefetchChain {
 /** Finds the URLs that served content names, and passes them to the replicator. */
 export class Prefetcher {
   readonly variants = new UsualVariants();
+  readonly reader: Reader;
   readonly #context: EdgeContext;
   readonly #resolver: Resolver;
   readonly #refresher: Refresher;
   readonly #cacheability: Cacheability;
-  readonly #reader: Reader;
   readonly #dependencies: Dependencies;
   readonly #scripts: LazyScripts;
   readonly #live: LivePlaylists;
@@ -88,8 +102,8 @@ export class Prefetcher {
     this.#context = context;
     this.#resolver = resolver;
     this.#refresher = refresher;
-    this.#reader = new Reader(context.deps);
-    this.#dependencies = new Dependencies(context, fills, this.#reader, (from, keys, fields) =>
+    this.reader = new Reader(context.deps);
+    this.#dependencies = new Dependencies(context, fills, this.reader, (from, keys, fields) =>
       this.#order('dependencies', from, keys, { isLocal: false, fields, clientHeaders: '' }),
     );
     this.#scripts = new LazyScripts(context, fills);
@@ -98,8 +112,32 @@ export class Prefetcher {
     );
   }
 
+  /** Starts to scan a reply that is about to be sent, if that cannot wait for `served`. Returns the reply to send. */
+  sending(exchange: Exchange, at: number, reply: Reply): Reply {
+    const { request, resolved, bypass, permit } = exchange;
+    const { status, fields, body, source } = reply;
+    if (status !== 200 || request.method !== 'GET' || request.hasAuthorization) return reply;
+    const format = this.#context.prefetches(resolved.site) ? formatOf(resolved.path, fields) : undefined;
+    if (!format || (bypass && bypass !== 'rule')) return reply;
+    const isPersonal = bypass !== undefined || (!source.isReusable && request.isIdentified);
+    if (isPersonal && format !== 'html') return reply;
+    if (body.isPassed) {
+      const passed = followed(reply, permit.signal);
+      const chain = { ...chainOf(exchange, true, format), isPersonal };
+      void this.#scan(resolved, passed.content, chain).catch(this.#failed).then(passed.stop);
+      return passed.reply;
+    }
+    if ((format !== 'html' && format !== 'css') || request.range !== undefined || reply.file) return reply;
+    this.served(exchange, at, { status, source, content: reply.content?.() });
+    return reply;
+  }
+
   /** Handles a response that a client received. Most hits return after one comparison. */
-  served({ request, resolved }: CountedRequest, at: number, served: Served): void {
+  served(
+    { request, resolved }: CountedRequest,
+    at: number,
+    served: Pick<Served, 'status' | 'source' | 'content'>,
+  ): void {
     const { status } = served;
     const { stored: used, isReusable = false } = served.source;
     if (used && lasts(used.prefetchAt, REPEAT_MS, at)) return;
@@ -108,16 +146,16 @@ export class Prefetcher {
     // If most clients have a variant of their own, none would use a prefetched one.
     if (!isReusable && served.source.isStored && served.content)
       this.variants.count({ request, resolved }, served.content.headers);
-    // The parts of a personal response may be personal too. A prefetch would store their anonymous versions.
-    if (!isReusable && request.isIdentified) return;
+    const isPersonal = !isReusable && request.isIdentified;
     if (used) used.prefetchAt = at + REPEAT_MS;
     const content = served.content ?? (used && this.#context.contentOf(used.replica));
     if (!content || (used?.replica.status ?? status) >= 300) return;
     const { headers } = content;
+    const format = formatOf(path, headers);
+    if (isPersonal && format !== 'html') return;
     this.#sizes.requested(key);
     if (isReusable) this.variants.count({ request, resolved }, headers);
     if (!this.#context.prefetches(site)) return;
-    const format = formatOf(path, headers);
     if (!format && isReusable && prefetchesFromOrigin(site)) this.#scripts.served({ request, resolved });
     // Without a lifetime for packages, there is probably none for their tarballs either.
     if (!format && isReusable && isForInstaller({ request, resolved }, headers))
@@ -127,7 +165,7 @@ export class Prefetcher {
       this.#order('segments', resolved, listed.next, chainOf({ request, resolved }, listed.isPersonal));
     if (!format && firstOf(headers, 'link') === undefined) return;
     const isLocal = !isReusable || resolved.signed;
-    this.#scan(resolved, content, chainOf({ request, resolved }, isLocal, format))
+    this.#scan(resolved, content, { ...chainOf({ request, resolved }, isLocal, format), isPersonal })
       .then((references) => {
         if (references?.updateMs === undefined || isLocal) return;
         if (used) used.prefetchAt = at + REPEAT_LIVE_MS;
@@ -153,16 +191,52 @@ export class Prefetcher {
   }
 
   async #scan(resolved: Resolved, content: Content, chain: PrefetchChain): Promise<References | undefined> {
-    const references = await this.#reader.read(resolved, content);
+    const { depth, isLocal, isPersonal } = chain;
+    const { clock, fetchTimes } = this.#context.deps;
+    const seen = new Set<ResourceKey>();
+    const order = (keys: readonly ResourceKey[]): number => {
+      const ordered = this.#order('parts', resolved, keys, chain);
+      if (depth + 1 < DEPTH_MAX)
+        for (const key16 of ordered) this.#ordered.set(key16, { ...chain, depth: depth + 1 });
+      return ordered.length;
+    };
+    // Missing blockers go one trip to the origin ahead of the other parts, which would take their share of each link.
+    let headStart: Promise<void> | undefined;
+    const onParts = (named: readonly ResourceKey[], areBlockers = false): void => {
+      const unseen = named.filter((key) => seen.size < PARTS_MAX && !seen.has(key) && seen.add(key));
+      const keys = isPersonal ? unseen.filter((key) => isImpersonal(resolved.site, key)) : unseen;
+      if (headStart && !areBlockers) headStart.then(() => order(keys)).catch(this.#failed);
+      else if (order(keys) > 0 && areBlockers)
+        headStart ??= sleep(clock, fetchTimes.origin(resolved.site.id).firstByteMs);
+    };
+    const references = await this.reader.read(resolved, content, { onParts });
     if (!references) return undefined;
-    const { depth, isLocal } = chain;
     // Sizes come last, so that they cannot displace the parts that every client loads.
-    const keys = new Set([...references.parts, ...this.#sizes.list(resolved.site.id, references.sizes)]);
-    const parts = this.#order('parts', resolved, [...keys].slice(0, PARTS_MAX), chain);
-    if (depth + 1 < DEPTH_MAX)
-      for (const key16 of parts) this.#ordered.set(key16, { ...chain, depth: depth + 1 });
+    onParts([
+      ...references.parts,
+      ...(isPersonal ? [] : this.#sizes.list(resolved.site.id, references.sizes)),
+    ]);
+    for (const { key } of isPersonal ? [] : references.blockers)
+      if (depth + 1 < DEPTH_MAX) this.#scanStored(resolved.site, key, { ...chain, depth: depth + 1 });
     this.#order('segments', resolved, this.#playback.list(references, isLocal), chain);
     return references;
+  }
+
+  /** Continues a chain at a style sheet that is already stored, because its own parts may not be. */
+  #scanStored(site: Site, key: ResourceKey, chain: PrefetchChain): void {
+    const { index, demand } = this.#context.deps;
+    for (const replica of index.get(key16Of(key, site.secret))) {
+      const stored = this.#context.stored(replica, site);
+      const isUsable = replica.status === 200 && stored.isReusable && index.validity(replica) === 'valid';
+      if (
+        !isUsable ||
+        formatOf(key, replica.headers) !== 'css' ||
+        lasts(stored.prefetchAt, REPEAT_MS, demand.now())
+      )
+        continue;
+      stored.prefetchAt = demand.now() + REPEAT_MS;
+      this.#scan(resolvedKey(site, replica), this.#context.contentOf(replica), chain).catch(this.#failed);
+    }
   }
 
   /**
@@ -199,7 +273,7 @@ export class Prefetcher {
     chain: PrefetchChain,
     timeoutMs: number,
   ): Promise<void> {
-    const references = await this.#reader.read(resolved, playlist);
+    const references = await this.reader.read(resolved, playlist);
     if (!references) return;
     const ordered = this.#order('segments', resolved, this.#playback.list(references, false), chain);
     const arrivals = ordered.map(
@@ -224,7 +298,7 @@ export class Prefetcher {
     kind: PartKind,
     { site }: Resolved,
     keys: readonly ResourceKey[],
-    { isLocal, fields, clientHeaders }: Omit<PrefetchChain, 'depth'>,
+    { isLocal, fields, clientHeaders, accept }: Omit<PrefetchChain, 'depth'>,
   ): Key16[] {
     const { deps, audience } = this.#context;
     if (!audience.allowsSelf(site)) return [];
@@ -236,9 +310,9 @@ export class Prefetcher {
         key16: key16Of(key, site.secret),
         site: site.id,
         fields,
-        clientHeaders,
-        // A query may identify the client.
-        isLocal: isLocal || key.includes('?'),
+        clientHeaders: withAccept(clientHeaders, accept && browserAccept(key, accept)),
+        // A query may identify the client, unless a page for all clients names it, as in `app.css?v=7`.
+        isLocal: isLocal || (key.includes('?') && !CODE_OR_FONT.test(key)),
       }));
     const hasSource = (key16: Key16) => prefetchesFromOrigin(site) || deps.cluster?.peers.isHeld?.(key16);
     const missing = parts.filter(
@@ -256,6 +330,12 @@ export class Prefetcher {
   };
 }
 
+const isImpersonal = (site: Site, key: ResourceKey): boolean =>
+  CODE_OR_FONT.test(key) && effectiveRulesOfKey(site, key).settings.stripCookies === true;
+
+const withAccept = (packed: string, accept: string | undefined): string =>
+  accept ? packHeaders([['accept', accept], ...unpackHeaders(packed)]) : packed;
+
 /** Returns how a client will request the URLs that a response of this `format` names. */
 function chainOf({ request, resolved }: CountedRequest, isLocal: boolean, format?: Format): PrefetchChain {
   // Accept depends on the type of each file.
@@ -263,5 +343,6 @@ function chainOf({ request, resolved }: CountedRequest, isLocal: boolean, format
   // A visitor may come from a search engine, but the parts of the page then name the page.
   if (format === 'html' || format === 'css')
     headers.set('referer', `${request.secure ? 'https' : 'http'}://${resolved.host}/`);
-  return { depth: 0, isLocal, fields: request.negotiation, clientHeaders: packHeaders([...headers]) };
+  const accept = headerOf(request.head, 'accept');
+  return { depth: 0, isLocal, accept, fields: request.negotiation, clientHeaders: packHeaders([...headers]) };
 }

@@ -1,6 +1,5 @@
 import { LRUCache } from 'lru-cache';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
-import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { canonicalTarget } from '../../../protocol/sites/key.ts';
@@ -9,13 +8,12 @@ import type { Resolved } from '../admission/request.ts';
 import type { Content } from '../cache/reply.ts';
 import { type Format, formatOf, SCANNERS } from '../formats/formats.ts';
 import { scanLinks } from '../formats/links.ts';
+import type { Blocker } from '../formats/outline.ts';
 import { absolute, Outline } from '../formats/outline.ts';
-import { decompressed, readText } from '../formats/text.ts';
+import { decompressed, readText, textPieces } from '../formats/text.ts';
 import { codingOf, linesOf } from '../semantics/fields.ts';
+import { ScanTime, SLICE_MS } from './scan-time.ts';
 
-/** Time after which a scan yields to the event loop, and after which it stops, ms. */
-const SLICE_MS = 2;
-const SCAN_MS = 500;
 /** Time that the scans of one site and format may take, ms. */
 const TIME: Rate = { perSecond: 50, burst: 2_000 };
 /** Maximum concurrent scans per format. */
@@ -27,11 +25,21 @@ const KEY_BYTES = 128;
 /** An `Outline`, reduced to the keys that may be prefetched. */
 export interface References {
   readonly parts: readonly ResourceKey[];
+  /** See `Outline.blockers`. `target` is the path and query as the response spells them. */
+  readonly blockers: readonly (Blocker & { readonly key: ResourceKey; readonly target: string })[];
   /** See `Outline.sizes`. */
   readonly sizes: readonly { readonly key: ResourceKey; readonly slot: string }[];
   readonly tracks: readonly { readonly segments: readonly ResourceKey[]; readonly isDefault: boolean }[];
   readonly updateMs: number | undefined;
   readonly dependencies: readonly { readonly key: ResourceKey; readonly range: string }[];
+}
+
+export interface ReadOptions {
+  readonly format?: Format | 'link';
+  /** See `Outline.wanted`. */
+  readonly wanted?: readonly string[];
+  /** Receives the parts that each piece of a page names, before the scan has ended. */
+  readonly onParts?: (parts: readonly ResourceKey[], areBlockers: boolean) => void;
 }
 
 /**
@@ -44,11 +52,12 @@ export class Reader {
   readonly #active = { html: 0, css: 0, hls: 0, dash: 0, oci: 0, npm: 0, link: 0 };
   readonly #results = new LRUCache<string, References & { readonly version: string }>({
     maxSize: MEMORY_BYTES,
-    sizeCalculation: ({ parts, sizes, tracks, dependencies }) =>
+    sizeCalculation: ({ parts, blockers, sizes, tracks, dependencies }) =>
       sizes
         .map(({ key, slot }) => key + slot)
         .concat(
           parts,
+          blockers.map(({ key, target }) => key + target),
           dependencies.map(({ key }) => key),
           ...tracks.map(({ segments }) => segments),
         )
@@ -59,25 +68,23 @@ export class Reader {
     this.#world = world;
   }
 
-  /**
-   * Returns what a response refers to; undefined if it is unreadable or a limit is reached. Never rejects. See
-   * `Outline.wanted`.
-   */
+  /** Returns what a response refers to; undefined if it is unreadable or a limit is reached. Never rejects. */
   async read(
     resolved: Resolved,
     content: Content,
-    format: Format | 'link' = formatOf(resolved.path, content.headers) ?? 'link',
-    wanted: readonly string[] = [],
+    { format = formatOf(resolved.path, content.headers) ?? 'link', wanted = [], onParts }: ReadOptions = {},
   ): Promise<References | undefined> {
-    const { hash } = content;
-    const version = [hash, format, ...wanted].join('\n');
+    const versionOf = (hash: string) => [hash, format, ...wanted].join('\n');
     const known = this.#results.get(resolved.key16);
-    if (known?.version === version) return known;
+    if (typeof content.hash === 'string' && known?.version === versionOf(content.hash)) return known;
     const count = (outcome: string) => this.#world.metrics.count('scans_total', { format, outcome });
     this.#active[format] += 1;
     try {
-      const references = await this.#scan(resolved, content, format, wanted);
-      if (references && hash) this.#results.set(resolved.key16, { ...references, version });
+      const references = await this.#scan(resolved, content, format, wanted, onParts);
+      if (references)
+        void Promise.resolve(content.hash).then(
+          (hash) => hash && this.#results.set(resolved.key16, { ...references, version: versionOf(hash) }),
+        );
       count(references ? 'scanned' : 'limited');
       return references;
     } catch {
@@ -93,6 +100,7 @@ export class Reader {
     content: Content,
     format: Format | 'link',
     wanted: readonly string[],
+    onParts: ReadOptions['onParts'],
   ): Promise<References | undefined> {
     const now = this.#world.clock.monotonic();
     const id = `${format} ${resolved.site.id}`;
@@ -102,13 +110,26 @@ export class Reader {
     if (this.#active[format] > ACTIVE_MAX || !budget.take(now, SLICE_MS)) return undefined;
     const outline = new Outline(`http://${resolved.key}`, wanted);
     scanLinks(linesOf(content.headers, 'link'), outline);
-    if (format !== 'link') {
-      const text = await this.#textOf(content, format, wanted, budget);
+    const time = new ScanTime(this.#world.clock, budget);
+    if (format === 'html') {
+      const scanner = new (await import('../formats/html.ts')).PageScanner(outline);
+      let reported = 0;
+      for await (const piece of textPieces(content.read(), codingOf(content.headers))) {
+        await time.run(scanner.scan(piece));
+        if (outline.isFull) break;
+        const added = [...outline.parts].slice(reported);
+        reported += added.length;
+        for (const [areBlockers, urls] of Map.groupBy(added, (url) => outline.blockers.has(url)))
+          onParts?.(urls.flatMap((url) => partKeyOf(absolute(url, url), resolved) ?? []), areBlockers);
+      }
+    } else if (format !== 'link') {
+      const text = await this.#textOf(content, format, wanted, time);
       if (text === undefined) return undefined;
       const scan = await SCANNERS[format]();
-      await this.#run(scan(text, outline), budget);
+      await time.run(scan(text, outline));
     }
-    return this.#run(referencesOf(outline, resolved), budget);
+    // A scan that has run out of time still has the start of its text.
+    return new ScanTime(this.#world.clock, budget).run(referencesOf(outline, resolved));
   }
 
   /** Returns undefined if the response is too large. */
@@ -116,36 +137,18 @@ export class Reader {
     { headers, read }: Content,
     format: Format,
     wanted: readonly string[],
-    budget: TokenBucket,
+    time: ScanTime,
   ): Promise<string | undefined> {
     const { text, isWhole } = await readText(read(), codingOf(headers));
-    // The start of a page is useful, but a truncated playlist would seem to be live.
-    if (isWhole || format === 'html' || format === 'css') return text;
+    // The start of a style sheet is useful, but a truncated playlist would seem to be live.
+    if (isWhole || format === 'css') return text;
     if (format !== 'npm') return undefined;
     const { excerptOf } = await import('../formats/npm-excerpt.ts');
     return excerptOf(
       () => decompressed(read(), codingOf(headers)),
       wanted,
-      (steps) => this.#run(steps, budget),
+      (steps) => time.run(steps),
     );
-  }
-
-  /** Runs `steps` in slices. Returns undefined if they take more than `SCAN_MS`. */
-  async #run<T>(steps: Generator<void, T>, budget: TokenBucket): Promise<T | undefined> {
-    const { clock } = this.#world;
-    for (let slice = 0; slice < SCAN_MS / SLICE_MS; slice += 1) {
-      const start = clock.monotonic();
-      try {
-        do {
-          const step = steps.next();
-          if (step.done) return step.value;
-        } while (clock.monotonic() - start < SLICE_MS);
-      } finally {
-        budget.spend(clock.monotonic(), clock.monotonic() - start);
-      }
-      await sleep(clock, 0);
-    }
-    return undefined;
   }
 }
 
@@ -153,8 +156,8 @@ function* referencesOf(outline: Outline, from: Resolved): Generator<void, Refere
   function* keysOf(references: Iterable<string>, base: string): Generator<void, ResourceKey[]> {
     const keys: ResourceKey[] = [];
     for (const reference of references) {
-      const key = keyOf(absolute(reference, base), from);
-      if (key && key !== from.key) keys.push(key);
+      const key = partKeyOf(absolute(reference, base), from);
+      if (key) keys.push(key);
       yield;
     }
     return keys;
@@ -168,13 +171,26 @@ function* referencesOf(outline: Outline, from: Resolved): Generator<void, Refere
   const sizes = [];
   for (const [url, slot] of outline.sizes)
     for (const key of yield* keysOf([url], url)) sizes.push({ key, slot });
+  const blockers = [];
+  for (const [url, blocker] of outline.blockers) {
+    const { host, pathname, search } = new URL(url);
+    if (host === from.host)
+      for (const key of yield* keysOf([url], url))
+        blockers.push({ ...blocker, key, target: pathname + search });
+  }
   return {
+    blockers,
     parts: yield* keysOf(outline.parts, outline.base),
     sizes,
     tracks,
     dependencies,
     updateMs: outline.updateMs,
   };
+}
+
+function partKeyOf(url: URL | undefined, from: Resolved): ResourceKey | undefined {
+  const key = keyOf(url, from);
+  return key === from.key ? undefined : key;
 }
 
 /** Returns the key of a URL of the same site. Skips URLs with a token for the origin, which may be valid only once. */

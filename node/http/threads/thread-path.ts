@@ -80,6 +80,7 @@ function choose(
     return isPlain &&
       passes?.accepts(admitted) &&
       !picker.takesForShadow(resolved, clock.monotonic()) &&
+      !picker.takesForHints(admitted, clock.monotonic()) &&
       hasRoom()
       ? (exchange) => pass(parts, passes, exchange)
       : undefined;

@@ -22,18 +22,30 @@ interface Kind {
   readonly witnesses?: ReadonlySet<string>;
 }
 
+/** A hit of a page, with the traits of its request. */
+export interface PageHit {
+  readonly traits: readonly string[];
+}
+
 /**
  * Decides which hits of a site become spot checks. Its clock is the number of hits, so checks are a fixed share of them at
  * most. A kind is a trait of requests under one rule and pattern. Suspect kinds go first, then new ones.
+ *
+ * A person waits for a page, and most hits are of its parts. So pages also pay for their checks with their own hits, except
+ * for the first request with each trait, and for the search for witnesses after a difference.
  */
 export class Schedule {
   #hits = 0;
   #spent = 0;
+  /** Hits of pages since the last check that they have paid for. */
+  #pageHits = 0;
+  readonly #pageTraits = new Set<string>();
   #recheckUntil = 0;
   #minorAt = 0;
   readonly #kinds = new BoundedMap<string, Kind>(KINDS_MAX);
 
-  earn(hits: number): void {
+  earn(hits: number, arePages = false): void {
+    if (arePages) this.#pageHits += hits;
     this.#hits += hits;
   }
 
@@ -48,19 +60,27 @@ export class Schedule {
   }
 
   /** `isMinor` marks a request that is seldom wrong, such as one for an image. */
-  isDue(kinds: readonly string[], network: string, isMinor: boolean): boolean {
+  isDue(kinds: readonly string[], network: string, isMinor: boolean, page?: PageHit): boolean {
+    const isUnpaid = page && this.#pageHits < HITS_PER_CHECK && !this.#hasNewTrait(page);
     const reserve = this.#hits < this.#recheckUntil ? 1 : 0;
     return kinds.some((name) => {
       const { streak = 0, dueAt = 0, witnesses } = this.#kinds.get(name) ?? {};
       if (streak < 0 && !witnesses?.has(network)) return this.saved >= 1;
-      if (isMinor && this.#hits < this.#minorAt) return false;
+      if (isUnpaid || (isMinor && this.#hits < this.#minorAt)) return false;
       // Common kinds would otherwise take each check before a rare one comes by.
       const rank = (streak < 0 ? EAGER_CHECKS : Math.min(streak, EAGER_CHECKS)) / 2 + (isMinor ? 1 : 0);
       return this.#hits >= dueAt && this.saved >= 1 + reserve + rank;
     });
   }
 
-  checked(kinds: readonly string[], isMinor: boolean): void {
+  /** Once the set is full, no trait is new, because clients can invent them. */
+  #hasNewTrait({ traits }: PageHit): boolean {
+    return this.#pageTraits.size < KINDS_MAX && traits.some((trait) => !this.#pageTraits.has(trait));
+  }
+
+  checked(kinds: readonly string[], isMinor: boolean, page?: PageHit): void {
+    if (page && this.#hasNewTrait(page)) for (const trait of page.traits) this.#pageTraits.add(trait);
+    else if (page) this.#pageHits = 0;
     if (isMinor) this.#minorAt = this.#hits + MINOR_GAP;
     this.spend();
     for (const name of kinds) {

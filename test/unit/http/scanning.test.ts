@@ -25,6 +25,12 @@ describe('Scanners', () => {
     expect(partsOf(await scan(format, text))).toEqual(parts.split(' '));
   });
 
+  it('take the first font that a browser can read, and SVG images', async () => {
+    const css = `@font-face{src:url(a.eot);src:url(a.eot?#iefix) format("embedded-opentype"),url(a.woff2) format("woff2"),
+      url(a.ttf),url(a.svg#a) format("svg")} @font-face{src:url("b") format(svg),url("b.woff")} i{mask:url(sprite.svg#x)}`;
+    expect(partsOf(await scan('css', css))).toEqual(['a.woff2', 'b.woff', 'sprite.svg']);
+  });
+
   it('find preloads in Link fields', () => {
     const outline = new Outline(BASE);
     scanLinks([LINK], outline);

@@ -1,3 +1,4 @@
+import { firstOf } from '../../semantics/fields.ts';
 import type { ReplicaStore } from '../../../../actors/storage/replicas.ts';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
@@ -38,6 +39,8 @@ import { ParentFailures } from './parent-failures.ts';
 const ATTEMPTS_MAX = 2;
 /** Of the small files for which a parent is faster, one in this many goes directly, to measure that way again. */
 const PROBED_EVERY = 8;
+/** Values of Sec-Fetch-Dest with which browsers request the parts of a page. */
+const PART_DESTINATIONS = new Set(['style', 'script', 'font', 'image']);
 
 /** Number of files over whose parents `detourMs` averages. */
 const SAMPLED_FILES = 32;
@@ -83,7 +86,7 @@ export class Parents implements ParentFinder {
     if (!isRefusal(status)) this.times.measured(site, firstByteMs);
   }
 
-  routeFor({ resolved, headers }: LeavingRequest, use: PeerUse, isDirect: boolean): ParentRoute | undefined {
+  routeFor({ resolved, headers, purpose }: LeavingRequest, use: PeerUse, isDirect: boolean): ParentRoute | undefined {
     const { audience, reconciled, fetchTimes, replicas } = this.#deps;
     const { site } = resolved;
     const isFailing = fetchTimes.isFailing(site.id);
@@ -95,6 +98,7 @@ export class Parents implements ParentFinder {
     const origin = fetchTimes.origin(site.id, site.originPrice);
     const sizes = this.#sizesOf(resolved);
     const isForced = site.shield === 'home' || use !== 'if-faster' || isFailing;
+    const isPart = purpose === 'part' || PART_DESTINATIONS.has(firstOf(headers, 'sec-fetch-dest') ?? '');
     const ways = this.#candidates(site, file.key16, origin)
       .map(({ pop, peer, through }) => {
         const isHeld = replicas.holders(resolved.key16, [pop]).length > 0;
@@ -105,7 +109,7 @@ export class Parents implements ParentFinder {
           through: isHeld ? ({ ...peer, kind: 'origin', roundTripMs: 0, isStored: true } as const) : through,
         };
       })
-      .map((way) => ({ ...way, why: isForced ? 'forced' : whyParent(way, origin, sizes) }))
+      .map((way) => ({ ...way, why: isForced ? 'forced' : whyParent(way, origin, sizes, isPart) }))
       .filter(({ why }) => why !== undefined)
       .slice(0, ATTEMPTS_MAX);
     const [first] = ways;
@@ -169,7 +173,7 @@ export class Parents implements ParentFinder {
     const isDue =
       (why === 'faster' && (!last || ++last.misses >= PROBED_EVERY)) ||
       (why === 'failing' && (!last || now >= last.at + SKIP_MS)) ||
-      (why === 'large' && last !== undefined && now >= last.at + PERIOD_MS);
+      ((why === 'large' || why === 'part') && last !== undefined && now >= last.at + PERIOD_MS);
     if (isDue) this.#direct.set(site, { at: now, misses: 0 });
     return isDue;
   }

@@ -1,0 +1,130 @@
+import { connect } from 'node:http2';
+import { text } from 'node:stream/consumers';
+import { createGzip } from 'node:zlib';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import type { Part } from '../../../protocol/placement/replica-utility.ts';
+import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
+import { ONE } from './certificates.ts';
+import { startOrigin } from './origin.ts';
+
+const PAGE = `<link rel=stylesheet href="/a.css?v=1" crossorigin><link rel=stylesheet href=/print.css media=print>
+  <link rel=stylesheet href="https://www.example//other.example/x.css"><script src=/a.js></script><script src=/late.js defer></script>
+  <body><img src=/a.png><script src=/me/token.js></script>`;
+const HINTS = [
+  '</a.css?v=1>; rel=preload; as=style; crossorigin',
+  '</b.css>; rel=preload; as=style',
+  '</a.js>; rel=preload; as=script',
+].join(', ');
+const NAVIGATION = { 'sec-fetch-dest': 'document', accept: 'text/html,image/avif,image/apng,*/*;q=0.8' };
+const MEMBER = { ...NAVIGATION, cookie: 'session=1' };
+const RULES = [
+  { name: 'assets', path: ['/a.*'], stripCookies: true },
+  { name: 'session', cookie: ['session'], bypass: true },
+  { name: 'banned', cookie: ['banned'], respond: 403 },
+];
+
+async function start(setting: Partial<EdgeSetting> = {}, control = 'max-age=60') {
+  const ordered: Part[] = [];
+  const rest = Promise.withResolvers<void>();
+  const origin = await startOrigin(({ url = '' }, response) => {
+    const isStyle = url.includes('.css');
+    const head = { 'cache-control': control, 'content-type': isStyle ? 'text/css' : 'text/html' };
+    if (url !== '/slow')
+      return void response
+        .writeHead(200, head)
+        .end(isStyle ? '@import "b.css"; @import "c.css" print;' : PAGE);
+    const gzip = createGzip();
+    gzip.pipe(response.writeHead(200, { ...head, 'content-encoding': 'gzip' }));
+    gzip.write(PAGE);
+    gzip.flush();
+    void rest.promise.then(() => gzip.end());
+  });
+  const under = await startEdge({
+    origin: origin.url,
+    deps: { prefetch: (parts) => void ordered.push(...parts) },
+    ...setting,
+    site: { rules: RULES, ...setting.site },
+  });
+  const { port } = await under.edge.listen('127.0.0.1', 0, ONE);
+  const session = connect(`https://127.0.0.1:${port}`, { rejectUnauthorized: false });
+  onTestFinished(async () => {
+    session.destroy();
+    await under.close();
+    await origin.close();
+  });
+  /** Returns the Link of the 103. */
+  async function get(path: string, headers: object = {}) {
+    let link: unknown;
+    const stream = session.request({
+      ':path': path,
+      ':authority': 'www.example',
+      'accept-encoding': 'gzip',
+      ...headers,
+    });
+    await text(stream.on('headers', (interim) => ({ link } = interim)));
+    await under.edge.fills.written();
+    return link;
+  }
+  const paths = () => ordered.map(({ key }) => key.replace('www.example', ''));
+  return { under, get, ordered, paths, finish: rest.resolve };
+}
+
+describe('The parts of a page', () => {
+  it.each(['max-age=60', 'no-store'])(
+    'are ordered before its end, blockers first, with %s',
+    async (control) => {
+      const { get, ordered, paths, finish } = await start({}, control);
+      const page = get('/slow', NAVIGATION);
+      await expect.poll(paths).toContain('/a.png');
+      expect(paths().indexOf('/a.js')).toBeLessThan(paths().indexOf('/print.css'));
+      expect(ordered[paths().indexOf('/a.png')]?.clientHeaders).toContain(
+        'accept: image/avif,image/apng,image/svg+xml,image/*,*/*;q=0.8',
+      );
+      finish();
+      await page;
+    },
+  );
+
+  it.each(['session=1', 'theme=1'])(
+    'are only its code under stripCookies for the cookie %s',
+    async (cookie) => {
+      const { get, ordered, paths, under } = await start();
+      // The other parts then wait for no head start.
+      under.edge.core.context.deps.fetchTimes.firstByte(under.site.id, 0);
+      await get('/', { ...NAVIGATION, cookie });
+      await expect.poll(() => under.metrics.counts.get('scans_total html scanned')).toBe(1);
+      await get('/', { ...NAVIGATION, authorization: 'Bearer a' });
+      expect(paths()).toEqual(['/a.css?v=1', '/a.js']);
+      expect(ordered.map(({ isLocal }) => isLocal)).toEqual([true, true]);
+    },
+  );
+});
+
+describe('Early hints', () => {
+  it.each([0, 1])('name the blockers of the page for guests, with %i threads', async (threads) => {
+    const { get } = await start({ threads });
+    for (const headers of [MEMBER, MEMBER, NAVIGATION]) expect(await get('/', headers)).toBeUndefined();
+    await get('/a.css?v=1');
+    for (const headers of [NAVIGATION, MEMBER, NAVIGATION, NAVIGATION, MEMBER])
+      expect(await get('/', headers)).toBe(HINTS);
+    expect(await get('/')).toBeUndefined();
+    expect(await get('/', { ...NAVIGATION, cookie: 'banned=1' })).toBeUndefined();
+  });
+
+  it('end with the lifetime of that page', async () => {
+    const { get, under } = await start();
+    await get('/');
+    expect(await get('/', MEMBER)).toBeDefined();
+    under.demand.push(61_000);
+    expect(await get('/', MEMBER)).toBeUndefined();
+  });
+
+  it.each<[string, Partial<EdgeSetting>]>([
+    ['to a front', { options: { trusted: ['127.0.0.1/32'] } }],
+    ['without prefetch', { site: { prefetch: false } }],
+    ['if the origin authorizes each reader', { site: { rules: [{ name: 'all', authorize: 'origin' }] } }],
+  ])('are not sent %s', async (_, setting) => {
+    const { get } = await start(setting);
+    for (let round = 0; round < 3; round++) expect(await get('/', NAVIGATION)).toBeUndefined();
+  });
+});
