@@ -31,7 +31,7 @@ import {
 import { SIGNING_FIELDS, signsNarrowing } from '../semantics/signatures.ts';
 import type { Conditions } from '../semantics/validators.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
-import { canonicalEncodings, preferredCoding, SCHEME_FIELD } from '../semantics/vary.ts';
+import { COMMON_ENCODINGS, canonicalEncodings, preferredCoding, SCHEME_FIELD } from '../semantics/vary.ts';
 import type { Lane } from './lane.ts';
 import { cookieNamesIn, laneOf } from './lane.ts';
 import type { RateTicket } from './rule-rates.ts';
@@ -323,7 +323,12 @@ export class EdgeRequest {
   get negotiation(): Fields {
     return [
       [SCHEME_FIELD, this.secure ? 'https' : 'http'],
-      ['accept-encoding', canonicalEncodings(this.#received('accept-encoding')) || 'identity'],
+      [
+        'accept-encoding',
+        this.takesDecoded
+          ? COMMON_ENCODINGS
+          : canonicalEncodings(this.#received('accept-encoding')) || 'identity',
+      ],
     ];
   }
 

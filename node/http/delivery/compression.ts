@@ -5,13 +5,10 @@ import type { StoredResponse } from '../cache/stored-response.ts';
 import { bodiless } from '../messages/messages.ts';
 import type { Form } from '../semantics/codings.ts';
 import { CODINGS, codedFields, isCompressible } from '../semantics/codings.ts';
-import { codingOf, firstOf } from '../semantics/fields.ts';
+import { codingOf } from '../semantics/fields.ts';
 import { isOffered } from '../semantics/offered-codings.ts';
 import { COMMON_ENCODINGS, preferredCoding, varyNames } from '../semantics/vary.ts';
 import type { Encodings } from './encodings.ts';
-
-/** Apache labels a `.tar.gz` with Content-Encoding, whatever the client accepts. */
-const ARCHIVE = /^application\/(?:x-)?(?:gzip|tar|tgz)\b/i;
 
 /**
  * Returns the form in which a client gets a response, or `undefined` if the response has only one. A personal response
@@ -37,11 +34,9 @@ export function formOf(requested: ResolvedRequest, response: StoredResponse | Re
 function mustDecode(request: EdgeRequest, coding: string, response: StoredResponse | Reply): boolean {
   if (!isOffered(coding, COMMON_ENCODINGS) || !request.takesDecoded) return false;
   if ('replica' in response) return isOffered(coding, response.offer);
-  const { source, body, fields } = response;
+  const { source, body } = response;
   if (source.stored) return isOffered(coding, source.stored.offer);
-  return request.isWidened
-    ? !ARCHIVE.test(firstOf(fields, 'content-type') ?? '')
-    : !body.isPassed && !source.isForOnePerson;
+  return request.isWidened || (!body.isPassed && !source.isForOnePerson);
 }
 
 /** Returns the names in Vary, if the response can get smaller and is for all clients that match them. */

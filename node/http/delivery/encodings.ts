@@ -201,7 +201,8 @@ async function wholeForm({ body, coding }: Original, form: Form): Promise<Uint8A
     throw error;
   }
   if (form !== 'identity')
-    for await (const piece of encodedPieces(ENCODERS[form].stored(size), [Buffer.concat(pieces.splice(0))])) pieces.push(piece);
+    for await (const piece of encodedPieces(ENCODERS[form].stored(size), [Buffer.concat(pieces.splice(0))]))
+      pieces.push(piece);
   // A part of Node's pool would keep the whole pool in memory.
   return new Uint8Array(Buffer.concat(pieces));
 }

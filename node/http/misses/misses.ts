@@ -379,10 +379,12 @@ export class Misses implements SliceMisses, AffectedFills {
   #mayWiden({ request, resolved }: Exchange, { stripped }: SharedRequest, plan: MissPlan): boolean {
     // A marker describes the response to the client's own offer.
     if (!request.takesDecoded || plan.isNarrowed || stripped?.expected) return false;
+    const { cacheability } = this.#fills;
+    if (cacheability.whyUncacheable(resolved.key16)) return false;
     const held = this.#context.deps.index.get(resolved.key16);
     return held.length > 0
       ? held.every((replica) => this.#context.stored(replica).isTransformable)
-      : !this.#fills.cacheability.isFutile(resolved);
+      : !cacheability.isFutile(resolved);
   }
 
   #fillFor({ exchange, stale }: Miss, sent: SharedRequest, plan: MissPlan): FillRequest {

@@ -120,7 +120,10 @@ export class Reader {
         const added = [...outline.parts].slice(reported);
         reported += added.length;
         for (const [areBlockers, urls] of Map.groupBy(added, (url) => outline.blockers.has(url)))
-          onParts?.(urls.flatMap((url) => partKeyOf(absolute(url, url), resolved) ?? []), areBlockers);
+          onParts?.(
+            urls.flatMap((url) => partKeyOf(absolute(url, url), resolved) ?? []),
+            areBlockers,
+          );
       }
     } else if (format !== 'link') {
       const text = await this.#textOf(content, format, wanted, time);

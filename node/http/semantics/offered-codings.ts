@@ -37,12 +37,15 @@ export interface CodedResponse {
   readonly isTransformable: boolean;
 }
 
-/** Returns a request with the wider offer of a response, if its client can take that response. Otherwise returns `lines`. */
+/** Returns a request with the offer of a response, if its client can take that response. Otherwise returns `lines`. */
 export function widenedFor(response: CodedResponse, lines: RequestLines): RequestLines {
   const { offer, coding, status } = response;
-  if (!offer) return lines;
+  if (offer === undefined) return lines;
   const own = canonicalEncodings(lines('accept-encoding'));
-  if (own === offer || !offer.includes(own)) return lines;
+  if (own === offer) return lines;
+  // A widened fill still finds the variant for its client's own offer.
+  if (offer === '') return lines(FACTS.takesDecoded).length > 0 ? withOffer(lines, offer) : lines;
+  if (!offer.includes(own)) return lines;
   // A redirect may lead to a compressed file.
   if (status >= 300 && status < 400) return lines;
   const isDecoded = () => own === '' && response.isTransformable && lines(FACTS.takesDecoded).length > 0;

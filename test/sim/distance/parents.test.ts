@@ -125,8 +125,7 @@ describe('A parent', () => {
     await cluster.finish(edge.replication.copy(site, name, options));
     vi.spyOn(puller, 'pull').mockResolvedValue(undefined);
     await cluster.finish(edge.replication.copy(site, name, { ...options, bytes: 12_000_000 }));
-    // The second copy revalidates the head.
-    expect(cluster.origin.requests).toBe(1);
+    expect(cluster.origin.requests).toBe(0);
     expect(await cluster.get(path, FAR)).toMatchObject([{ isWhole: true }]);
     expect([cluster.origin.requests, cluster.calls.get('shield')]).toEqual([0, undefined]);
   });

@@ -1,4 +1,3 @@
-import { firstOf } from '../../semantics/fields.ts';
 import type { ReplicaStore } from '../../../../actors/storage/replicas.ts';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
@@ -17,6 +16,7 @@ import {
 } from '../../../../protocol/replication/parent-messages.ts';
 import type { Resolved } from '../../admission/request.ts';
 import type { LeavingRequest, ParentFinder, ParentRoute, PeerUse } from '../../cache/cluster.ts';
+import { firstOf } from '../../semantics/fields.ts';
 import { mayLeavePop, streamsFromParents } from './eligibility.ts';
 import { OriginTimes, type OriginTimesDeps, PERIOD_MS } from './origin-times.ts';
 import { ParentClient, type ParentClientDeps } from './parent-client.ts';
@@ -86,7 +86,11 @@ export class Parents implements ParentFinder {
     if (!isRefusal(status)) this.times.measured(site, firstByteMs);
   }
 
-  routeFor({ resolved, headers, purpose }: LeavingRequest, use: PeerUse, isDirect: boolean): ParentRoute | undefined {
+  routeFor(
+    { resolved, headers, purpose }: LeavingRequest,
+    use: PeerUse,
+    isDirect: boolean,
+  ): ParentRoute | undefined {
     const { audience, reconciled, fetchTimes, replicas } = this.#deps;
     const { site } = resolved;
     const isFailing = fetchTimes.isFailing(site.id);

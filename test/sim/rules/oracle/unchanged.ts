@@ -59,7 +59,8 @@ function changedPart(
     (name) => !free.includes(name) && arrived.headers[name] !== sent.headers[name],
   );
   if (header) return header;
-  if (['gzip', 'br'].some((coding) => accepts(arrived, coding) && !accepts(sent, coding)))
+  // So are further codings offered. The client must then get the response decoded.
+  if (isHopeless && ['gzip', 'br'].some((coding) => accepts(arrived, coding) && !accepts(sent, coding)))
     return 'accept-encoding';
   const address = arrived.headers['x-forwarded-for'];
   return address !== exchange.address ? 'address' : undefined;
