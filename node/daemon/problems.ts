@@ -28,6 +28,8 @@ import type { Pop } from './pop.ts';
 
 /** Maximum number of missing members that a problem names. In a large cluster, most are never connected to this PoP. */
 const NAMED_MEMBERS = 5;
+/** Factor by which the weight of a member must be below the median. Its errors are then about that many times as large. */
+const WILD_FACTOR = 10;
 /** Shares of `storage.objects` above which, and of `storage.budget` below which, the former limits the store. */
 const TABLE_FULL = { objects: 0.99, budget: 0.8 };
 
@@ -55,7 +57,7 @@ export interface Examined
   readonly config: Config;
   readonly failures: Pick<SiteFailures, 'changes' | 'problems'>;
   readonly identity: Identity;
-  readonly incidents: Pick<Incidents, 'problems'>;
+  readonly incidents: Pick<Incidents, 'absentees' | 'problems'>;
   readonly measurements: Pick<Measurements, 'latest'>;
   readonly memory: Memory;
   readonly origins: Pick<Origins, 'problems'>;
@@ -357,8 +359,13 @@ function* consensusProblems(
       `the cluster has decided nothing for three epochs${whyNoQuorum(pop, state)}`,
       'charters and purges still work; start the missing PoPs, or go on without them with `presage keys members`, or with `presage keys retire NAME` if they are gone for good',
     );
-  for (const { name, isPenalized } of state.members)
+  yield* pop.incidents.absentees(state.members.filter((member) => pop.network?.isLinked(member.pop)));
+  const usual =
+    state.members.map(({ weight }) => weight).sort((a, b) => a - b)[state.members.length >> 1] ?? 0;
+  for (const { name, isPenalized, weight } of state.members)
     if (isPenalized) yield misbehavior(name, 'has signed two different proposals');
+    else if (WILD_FACTOR * weight < usual)
+      yield misbehavior(name, 'keeps forecasting far worse than the others');
   const isAhead = pop.operator.charters.terms().version > (state.decision?.charter.version ?? 0);
   if (planned.charterDiffers && !isAhead)
     yield problem(

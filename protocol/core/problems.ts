@@ -24,7 +24,8 @@ const KINDS = {
     isUnlisted: true,
   },
   CLOCK_WRONG: {
-    meaning: 'The clock differs by more than 30 s from most peers and origins.',
+    meaning:
+      'The clock differs by more than 30 s from most peers and origins, or steadily by more than 2 s in a cluster.',
     effect: 'Responses, signed URLs and certificates may expire too early or too late.',
   },
   ORIGIN_DOWN: {
@@ -216,7 +217,7 @@ const KINDS = {
   PART_RESTARTED: { meaning: 'An actor has failed in the last two minutes.', isUnlisted: true },
   PEER_MISBEHAVES: {
     meaning:
-      'A peer has sent invalid messages in the last two minutes, or is penalized for signing two proposals.',
+      'A peer has sent invalid messages or replicas in the last two minutes, is penalized for signing two proposals, takes no part in decisions, or keeps forecasting far worse than the others.',
     subject: 'PoP',
     isUnlisted: true,
   },

@@ -3,6 +3,7 @@ import {
   CLOCK_REMEDY,
   clockErrorOf,
   OtherClock,
+  SKEW_MAX_MS,
 } from '../../../protocol/admin/monitoring/clock-check.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
@@ -12,7 +13,7 @@ import { span } from '../../platform/terminal.ts';
 
 /** Maximum number of peers that are compared. */
 const PEERS_MAX = 64;
-const UNITS_MS = [3_600_000, 60_000, 10_000];
+const UNITS_MS = [3_600_000, 60_000, 10_000, 1_000];
 
 /** Compares the clock of this PoP with those of its peers and origins. All origins together have one vote. */
 export class Clocks {
@@ -40,11 +41,12 @@ export class Clocks {
   *problems(): Iterable<Problem> {
     const aheadMs = this.aheadMs() ?? 0;
     const errorMs = Math.abs(aheadMs);
-    if (errorMs <= CLOCK_ERROR_MS) return;
+    const peers = [...this.#peers.values()].filter((other) => other.aheadMs() !== undefined);
+    const isSteady = 2 * peers.filter((other) => other.keepsDisagreeing).length > peers.length;
+    if (errorMs <= (isSteady ? SKEW_MAX_MS : CLOCK_ERROR_MS)) return;
     const unitMs = UNITS_MS.find((ms) => errorMs > 2 * ms) ?? 1;
     const error = `${span(unitMs * Math.round(errorMs / unitMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'}`;
-    const hasPeers = [...this.#peers.values()].some((other) => other.aheadMs() !== undefined);
-    yield hasPeers
+    yield peers.length > 0
       ? problem('CLOCK_WRONG', `the clock is ${error} the other PoPs`, CLOCK_REMEDY)
       : problem('CLOCK_WRONG', `the clock is ${error} the origin`, `${CLOCK_REMEDY}; check the origin, too`);
   }

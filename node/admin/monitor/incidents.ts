@@ -1,9 +1,11 @@
 import { META } from '../../../actors/storage/meta.ts';
+import type { DecidedMember } from '../../../protocol/consensus/decision/participant.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Database } from '../../../protocol/core/ports/database.ts';
 import type { Gossip } from '../../../protocol/core/ports/gossip.ts';
 import { type Problem, problem } from '../../../protocol/core/problems.ts';
+import type { Puller } from '../../p2p/replication/puller.ts';
 import type { MetricsRegistry } from '../../platform/metrics.ts';
 
 // Some faults leave no state behind. A damaged response is fetched again, and a full mailbox drops a message. Only a
@@ -11,6 +13,10 @@ import type { MetricsRegistry } from '../../platform/metrics.ts';
 
 /** Time for which a fault is reported after it was last seen, real ms. */
 export const INCIDENT_MS = 120_000;
+/** Time for which PoPs may have different rules while a charter spreads, real ms. */
+const CHANGE_MS = 30_000;
+/** Further decisions and real time for which a member may be left out, as while it catches up after a start. */
+const ABSENCE = { decisions: 2, ms: 45_000 };
 /** Interval between two test writes, the duration from which one is slow, and how many slow ones in a row count. */
 const WRITES = { everyMs: 10_000, slowMs: 500, slowMax: 2 };
 
@@ -44,6 +50,7 @@ interface Needs {
   readonly clock: Clock;
   readonly gossip: Pick<Gossip, 'rejections'>;
   readonly metrics: Pick<MetricsRegistry, 'value'>;
+  readonly puller: Pick<Puller, 'unproven' | 'watchdog'>;
   readonly store: { readonly database: Database };
   nameOf(pop: PopId): string | undefined;
 }
@@ -53,9 +60,11 @@ export class Incidents {
   readonly #parts: Needs;
   readonly #seen = new Map<
     string,
-    { readonly found: Problem; readonly count: number; readonly at: number }
+    { readonly found: Problem; readonly count: number; readonly at: number; readonly countsFrom: number }
   >();
   #write = { startedAt: Number.NEGATIVE_INFINITY, isPending: false };
+  /** The connected members that the last decision has left out, as they were first seen. */
+  #absent = new Map<PopId, { readonly missed: number; readonly at: number }>();
   #slowWrites = 0;
   #failedWrites = 0;
 
@@ -65,30 +74,54 @@ export class Incidents {
 
   /** Call it at regular intervals. It does not wait for the disk. */
   async sample(): Promise<void> {
-    const { gossip, metrics, nameOf } = this.#parts;
+    const { gossip, metrics, nameOf, puller } = this.#parts;
     const errors = (code: string) => metrics.value('errors_total', { code });
     const lost = (await metrics.value('blobs_lost_total')) + (await metrics.value('replicas_lost_total'));
     this.#note(DAMAGED, lost + (await errors('STORE_CORRUPT')));
     this.#note(UNWRITABLE, this.#failedWrites + (await errors('STORE_IO')));
     this.#note(DROPPED, await metrics.value('mailbox_overflow_total'));
     this.#note(RESTARTED, await metrics.value('actor_restarts_total'));
-    for (const [pop, count] of gossip.rejections ?? []) {
-      const name = nameOf(pop);
-      if (name) this.#note(misbehavior(name, 'has sent invalid messages'), count);
-    }
+    const blame = (counts: Iterable<readonly [PopId, number]>, deed: string, graceMs = 0): void => {
+      for (const [pop, count] of counts) {
+        const name = nameOf(pop);
+        if (name) this.#note(misbehavior(name, deed), count, graceMs);
+      }
+    };
+    blame(gossip.rejections ?? [], 'has sent invalid messages');
+    blame(puller.watchdog.garbled, 'has sent damaged replicas');
+    blame(puller.unproven, 'keeps offering replicas that are forged, or signed under other rules', CHANGE_MS);
     void this.#testDisk();
   }
 
   *problems(): Iterable<Problem> {
     const now = this.#parts.clock.monotonic();
-    for (const { found, at } of this.#seen.values()) if (now - at < INCIDENT_MS) yield found;
+    for (const { found, at, countsFrom } of this.#seen.values())
+      if (at >= countsFrom && now - at < INCIDENT_MS) yield found;
     const hangs = this.#write.isPending && now - this.#write.startedAt > WRITES.everyMs;
     if (hangs || this.#slowWrites >= WRITES.slowMax) yield SLOW;
   }
 
-  #note(found: Problem, count: number): void {
-    if (count > (this.#seen.get(found.what)?.count ?? 0))
-      this.#seen.set(found.what, { found, count, at: this.#parts.clock.monotonic() });
+  /** Yields the members that decisions keep leaving out. What one has missed before it was connected does not count. */
+  *absentees(connected: readonly DecidedMember[]): Iterable<Problem> {
+    const at = this.#parts.clock.monotonic();
+    const before = this.#absent;
+    this.#absent = new Map();
+    for (const { pop, name, missed } of connected.filter((member) => member.missed > 0)) {
+      const known = before.get(pop);
+      const first = known && known.missed <= missed ? known : { missed, at };
+      this.#absent.set(pop, first);
+      if (missed - first.missed >= ABSENCE.decisions && at - first.at >= ABSENCE.ms)
+        yield misbehavior(name, 'is connected, but takes no part in decisions');
+    }
+  }
+
+  /** With `graceMs`, a fault counts only if it goes on for that long, without a pause of that length. */
+  #note(found: Problem, count: number, graceMs = 0): void {
+    const last = this.#seen.get(found.what);
+    if (count <= (last?.count ?? 0)) return;
+    const at = this.#parts.clock.monotonic();
+    const countsFrom = last && at - last.at < graceMs ? last.countsFrom : at + graceMs;
+    this.#seen.set(found.what, { found, count, at, countsFrom });
   }
 
   async #testDisk(): Promise<void> {

@@ -1,14 +1,12 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { CLOCK_REMEDY } from '../../../protocol/admin/monitoring/clock-check.ts';
+import { CLOCK_REMEDY, SKEW_MAX_MS } from '../../../protocol/admin/monitoring/clock-check.ts';
 import { type Certificate, CLOCK_TOLERANCE_MS } from '../../../protocol/cluster/membership/certificate.ts';
 import { instant, span } from '../../platform/terminal.ts';
 import { asSentence } from '../../platform/wording.ts';
 import { type Finding, failure, ok, PROBE_MS, skipped, warning } from './finding.ts';
 import type { OriginProbe } from './origins.ts';
 
-/** Largest harmless difference to an origin's clock, ms. Servers cache their `Date` for a second or two. */
-const SKEW_MAX_MS = 2000;
 const REMEDY = asSentence(CLOCK_REMEDY);
 
 /** Checks the clock with the system's time service, the origins and the start of the certificate. */

@@ -1,4 +1,5 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { compareStamps, MAX_DRIFT_MS } from '../../../protocol/core/hybrid-clock.ts';
 import type { BlobHash, Key16, PopId, SiteId } from '../../../protocol/core/ids.ts';
@@ -15,6 +16,8 @@ import { isTainted } from '../../../protocol/replication/provenance/tainted.ts';
 import type { Audience } from '../../../protocol/sites/audience.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
+
+const PEERS_MAX = 4_096;
 
 export interface OfferValidatorDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics'> {
   readonly sites: Sites;
@@ -39,6 +42,8 @@ type Vouched = Omit<Replica, 'source'> & { readonly provenance: Provenance };
 
 /** Checks who vouches for an offered replica. No byte or field from a peer is used before its offer has passed. */
 export class OfferValidator {
+  /** Number of offers from each peer whose signature was invalid. */
+  readonly unproven = new BoundedMap<PopId, number>(PEERS_MAX);
   readonly #deps: OfferValidatorDeps;
 
   constructor(deps: OfferValidatorDeps) {
@@ -57,7 +62,7 @@ export class OfferValidator {
         this.#allowed(site, holder);
         if (!isUpToDate(holder)) throw new PresageError('CONTENT_FENCED', 'the peer has missed old purges');
         const rules = sharingRulesOf((protocol) => streams.speaks(holder, protocol));
-        const replica = { ...this.#vouched(key16, site, offered), rules, checkedAt: purges.ordinal };
+        const replica = { ...this.#vouched(key16, site, holder, offered), rules, checkedAt: purges.ordinal };
         if (isTainted(replica, site)) return undefined;
         this.#checkClaims(replica);
         this.#checkPossession(replica, offered);
@@ -105,7 +110,12 @@ export class OfferValidator {
   }
 
   /** Verifies the signature, and limits the freshness to that which the signer has stated. */
-  #vouched(key16: Key16, site: Site, { replica: offered, signature }: OfferedReplica): Vouched {
+  #vouched(
+    key16: Key16,
+    site: Site,
+    holder: PopId,
+    { replica: offered, signature }: OfferedReplica,
+  ): Vouched {
     const { signatures, demand, clock } = this.#deps;
     const sources = [...signature.reliesOn, signature.signer].map((pop) => this.#signer(site, pop));
     const [now, toleranceMs] = [demand.now(), MAX_DRIFT_MS * demand.speed];
@@ -118,8 +128,10 @@ export class OfferValidator {
     // An offer does not state its config hash. The signature is valid only if the signer had the same one as this PoP.
     const configHash = effectiveRulesOfKey(site, offered.key).configHash || undefined;
     const replica = { ...offered, key16, requestedAt, receivedAt, provenance, configHash };
-    if (!signatures.isValid(replica, signature))
+    if (!signatures.isValid(replica, signature)) {
+      this.unproven.set(holder, (this.unproven.get(holder) ?? 0) + 1);
       throw new PresageError('CONTENT_PROVENANCE', 'the signature is invalid, or was made under other rules');
+    }
     return replica;
   }
 

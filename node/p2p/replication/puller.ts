@@ -58,7 +58,7 @@ export interface PullerDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'me
   readonly streams: Streams;
   readonly peers: Peers;
   readonly transfers: Transfers;
-  readonly offers: Pick<OfferValidator, 'begin'>;
+  readonly offers: Pick<OfferValidator, 'begin' | 'unproven'>;
   site(id: SiteId): Site | undefined;
   readonly audience: OwnAudience;
   readonly maxObjectBytes: number;
@@ -111,6 +111,7 @@ const UNWRITTEN_BYTES_MAX = 16 << 20;
 /** Fetches replicas from other PoPs. */
 export class Puller {
   readonly watchdog: PeerWatchdog;
+  readonly unproven: OfferValidator['unproven'];
   readonly #deps: PullerDeps;
   readonly #requests: ReplicaRequests;
   readonly #inline = new InlineBodies();
@@ -131,6 +132,7 @@ export class Puller {
       (holder, ms) => deps.fetchTimes.firstByte(holder, ms),
       deps.tracer,
     );
+    this.unproven = deps.offers.unproven;
     this.watchdog = new PeerWatchdog(this.#requests, this.#inline, deps);
   }
 
@@ -176,6 +178,8 @@ export class Puller {
         senders.delete(holder);
         const code = codeOf(error);
         this.#deps.metrics.count('pull_failures_total', { code });
+        if (code === 'CONTENT_MISMATCH' && typeof offered.body !== 'string')
+          this.watchdog.countGarbled(holder);
         this.#deps.log.debug('pull failed', { key16: request.key16, holder, code });
         if (code === 'STORE_FULL' || code === 'CONTENT_FENCED') return undefined;
       }
@@ -234,6 +238,7 @@ export class Puller {
       return offered && this.#acceptable(request, offered) ? adjustTimes(offered, demand.now()) : undefined;
     } catch (error) {
       const { code, data } = coded(error);
+      if (code.startsWith('WIRE_')) this.watchdog.countGarbled(holder);
       if (data.code === 'CONTENT_UNCACHEABLE') request.onUncacheable?.();
       // The peer's reason tells an operator more than `PEER_REFUSED`.
       else metrics.count('pull_failures_total', { code: String(data.code ?? code) });
@@ -421,6 +426,7 @@ export class Puller {
       ),
       damaged: (holder, chunk) => {
         log.warn('a peer sent a damaged chunk', { key16, holder, chunk });
+        this.watchdog.countGarbled(holder);
         // Report the damage, or the holder would keep offering the blob.
         void this.#requests.send(holder, { key16, variant, damaged: chunk }).catch(() => undefined);
       },

@@ -48,6 +48,8 @@ type Offer = Promise<OfferedReplica | undefined>;
  * client waits. A background pull has only those of its calls.
  */
 export class PeerWatchdog {
+  /** Number of replies from each peer that could not be decoded, or did not match their hash. */
+  readonly garbled = new BoundedMap<PopId, number>(PEERS_MAX);
   readonly #requests: Pick<ReplicaRequests, 'send'>;
   readonly #inline: InlineBodies;
   readonly #deps: WatchdogDeps;
@@ -63,6 +65,10 @@ export class PeerWatchdog {
 
   skips(peer: PopId, service: PeerService): boolean {
     return this.#breakers.skips(peer, service, this.#deps.clock.monotonic());
+  }
+
+  countGarbled(peer: PopId): void {
+    this.garbled.set(peer, (this.garbled.get(peer) ?? 0) + 1);
   }
 
   /** Skips a parent whose heartbeats have ceased. */

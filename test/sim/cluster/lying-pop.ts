@@ -12,7 +12,7 @@ import { GENESIS, popOf } from './operator.ts';
 
 /** Kinds of misbehavior of a Byzantine PoP. */
 const MISBEHAVIORS = ['garbage', 'replay', 'deaf', 'corrupt', 'wild', 'votes'] as const;
-type Misbehavior = (typeof MISBEHAVIORS)[number];
+export type Misbehavior = (typeof MISBEHAVIORS)[number];
 
 /** Protocols that carry data from the operator or an origin. */
 const CONTENT: ReadonlySet<string> = new Set(['replica', 'chunk', 'name', 'charter', 'catalogue']);
@@ -21,7 +21,7 @@ const REPLAYED = 50;
 /** The start of a MessagePack array without its elements. */
 const UNDECODABLE = Uint8Array.of(0x96);
 
-/** Returns the hooks that make a PoP Byzantine, by tampering with its outgoing messages or its forecasts. */
+/** Returns the hooks that make a PoP Byzantine, by tampering with its outgoing messages or its forecasts. `only` replaces the draw. */
 export function lyingPop(
   index: number,
   draws: SeededDraws,
@@ -33,11 +33,14 @@ export function lyingPop(
     readonly wild: boolean;
     readonly forgeries: readonly Forgery[];
   },
+  only?: { readonly misbehaviors: readonly Misbehavior[]; readonly lies?: readonly Lie[] },
 ): PlannerTamperings & { readonly network: Tampering } {
-  const drawn = draws.shuffled(MISBEHAVIORS).slice(0, draws.between(1, 4));
+  const drawn = only?.misbehaviors ?? draws.shuffled(MISBEHAVIORS).slice(0, draws.between(1, 4));
   const misbehaviors = new Set<Misbehavior>(cluster.wild ? ['wild'] : drawn);
   // Only the simulation of agreement can run two machines with one identity.
-  const lies = new Set(draws.shuffled(LIES.filter((one) => one !== 'twins')).slice(0, draws.between(1, 4)));
+  const lies = new Set(
+    only?.lies ?? draws.shuffled(LIES.filter((one) => one !== 'twins')).slice(0, draws.between(1, 4)),
+  );
   const forges = forger(index, draws, cluster.charter, cluster.size);
   const forge: Forge = (offered) =>
     cluster.forgeries.length > 0 && draws.chance(0.7)

@@ -105,8 +105,8 @@ const CASES: Record<
       );
     },
   ],
-  skew: [/pop-2: the clock is .* behind/, () => restart(() => Object.assign(victim, { skewMs: -600_000 }))],
-  jump: [/pop-2: the clock is .* ahead/, () => Object.assign(victim, { skewMs: 3_600_000 })],
+  skew: [/pop-2: the clock is .* behind/, () => restart(() => Object.assign(victim, { skewMs: -3_000 }))],
+  jump: [/pop-2: the clock is 5(.0)? s ahead/, () => Object.assign(victim, { skewMs: 5_000 })],
   'wrong-clock': [
     /pop-2: the clock is .* behind/,
     () => Object.assign(victim, { skewMs: -400 * 86_400_000 }),

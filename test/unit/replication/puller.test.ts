@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { type Pull, Puller } from '../../../node/p2p/replication/puller.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import { key16Of, type PopId, type ResourceKey, type SiteId } from '../../../protocol/core/ids.ts';
 import { type Blobs, CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
@@ -133,7 +134,7 @@ async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {
       watch: () => () => undefined,
     },
     site: () => site,
-    offers: { begin: () => (_holder, offered) => offered },
+    offers: { unproven: new BoundedMap(1), begin: () => (_holder, offered) => offered },
     maxObjectBytes: 2 ** 27,
   });
   const known = [...holders.keys()].filter((pop) => pop !== RECEIVER);

@@ -177,6 +177,17 @@ describe('Clocks', () => {
     expect(problemOf(2 * DAY, [0], [0])).toBe('the clock is 2 d ahead of the other PoPs');
   });
 
+  it.each([
+    [[5_000, 5_000], false],
+    [[5_000, 5_000, 5_000], true],
+    [[100, 9_000, 9_000, 9_000, 9_000], false],
+  ])('tells a small error from late reports (%j)', (lagsMs, isWrong) => {
+    const clock = { now: () => DAY, monotonic: () => 0, after: () => () => undefined };
+    const clocks = new Clocks(clock, new OtherClock(clock));
+    for (const lagMs of lagsMs) clocks.reported('peer' as PopId, DAY - lagMs);
+    expect([...clocks.problems()]).toHaveLength(Number(isWrong));
+  });
+
   it('does not blame a PoP for one wrong peer or origin', () => {
     expect(problemOf(0, [0], [DAY])).toBeUndefined();
     expect(problemOf(0, [], [0, DAY])).toBeUndefined();
