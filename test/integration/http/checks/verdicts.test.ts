@@ -1,7 +1,8 @@
 import { readdirSync } from 'node:fs';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { summarize } from '../../../../node/admin/monitor/checks.ts';
+import { clusterChecks, summarize } from '../../../../node/admin/monitor/checks.ts';
 import { printChecks } from '../../../../node/admin/rpc/results/checks.ts';
+import { RULES_MAX } from '../../../../protocol/admin/checks/messages.ts';
 import { type Application, Crowd, resultsOf } from './crowd.ts';
 
 type Visit = readonly [path: string, cookies?: Record<string, string>];
@@ -207,4 +208,26 @@ describe('A shadow', () => {
     );
     expect(trial).toMatchObject({ originRequests: 500, skipped: 10 });
   });
+});
+
+it('A rule is not safe if a full report may have left something out', async () => {
+  const { edge, site } = (await tried(LIFETIME, () => ({ body: 'logo' }), LOGO)).crowd.under;
+  const { clock } = edge.core.context.deps;
+  const own = edge.checks.ledger.report(clock.monotonic()).find(({ isTrial }) => isTrial);
+  const verdictBeside = async (length: number) => {
+    const rules = Array.from({ length }, (_, at) => ({ ...own, site: `other${at}` }));
+    const parts = {
+      edge,
+      clock,
+      audience: { allows: () => true },
+      operator: { charters: { current: () => ({ sites: [site] }) } },
+      peers: { self: 'a', connected: () => ['b'] },
+      streams: { speaks: () => true, call: async () => ({ rules }) },
+    };
+    return (await clusterChecks(parts as never, undefined)).trials[0]?.verdict;
+  };
+  expect([await verdictBeside(RULES_MAX - 1), await verdictBeside(RULES_MAX)]).toEqual([
+    'safe',
+    'not-proven',
+  ]);
 });
