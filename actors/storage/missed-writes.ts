@@ -1,5 +1,6 @@
 import type { Key16 } from '../../protocol/core/ids.ts';
 import type { Database, Table } from '../../protocol/core/ports/database.ts';
+import { tagOf } from '../../protocol/core/ports/entries.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import { forEachOf } from '../../protocol/core/ports/waiting.ts';
 import { META } from './meta.ts';
@@ -26,6 +27,7 @@ export class MissedWrites {
   readonly #disks: AbsentDisks;
   readonly #log: Log;
   readonly #keys = new Set<Key16>();
+  readonly #tags = new Set<number>();
 
   private constructor(meta: Table<number>, disks: AbsentDisks, log: Log) {
     this.#meta = meta;
@@ -37,6 +39,7 @@ export class MissedWrites {
     const writes = new MissedWrites(database.table(META), disks, log);
     for await (const [key] of writes.#meta.entries({ gte: PREFIX, lt: `${PREFIX}~` }))
       writes.#keys.add(key.slice(PREFIX.length) as Key16);
+    for (const key16 of writes.#keys) writes.#tags.add(tagOf(key16));
     return writes;
   }
 
@@ -45,8 +48,14 @@ export class MissedWrites {
     if (this.#keys.size >= WRITES_MAX) this.#giveUp();
     else {
       this.#keys.add(key16);
+      this.#tags.add(tagOf(key16));
       this.#meta.put(PREFIX + key16, 1).catch(() => this.#giveUp());
     }
+  }
+
+  /** Has rare false positives. */
+  hasTag(tag: number): boolean {
+    return this.#tags.has(tag);
   }
 
   /** Deletes the stored responses of the written URLs. */
@@ -62,6 +71,7 @@ export class MissedWrites {
     if (this.#disks.isAnyAway || this.#keys.size === 0) return;
     const deletions = [...this.#keys].map((key16) => ({ type: 'del' as const, key: PREFIX + key16 }));
     this.#keys.clear();
+    this.#tags.clear();
     // The next start tries again.
     await this.#meta.batch(deletions).catch(() => undefined);
   }

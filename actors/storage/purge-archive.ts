@@ -113,7 +113,7 @@ export class PurgeArchive {
   static async open(deps: PurgeArchiveDeps): Promise<PurgeArchive> {
     const archive = new PurgeArchive(deps, await Witness.open(deps.witnesses, 'batches'));
     await archive.#loadHeads();
-    await deps.emptyUnless?.((disk) => archive.#reaches(disk));
+    await deps.emptyUnless?.((disk) => archive.reaches(disk));
     await archive.#loadBatches();
     for await (const [key] of deps.database.table(META).entries({ gte: READER, lt: `${READER}~` }))
       archive.#readers.add(key.slice(READER.length));
@@ -135,17 +135,19 @@ export class PurgeArchive {
     return undefined;
   }
 
-  /** Whether all batches that a disk has missed are still kept, and fit into memory. */
-  async #reaches(disk: Disk): Promise<boolean> {
+  /** Whether all batches that a disk has missed are still kept, and fit into memory. Applies them to `missed`. */
+  async reaches(disk: Disk, missed?: PurgeSet): Promise<boolean> {
     const mark = await readAppliedPurges(disk);
     if (!mark) return true;
     let room = this.#deps.purges.capacity;
     for (const series of this.#heads.keys()) {
       let last = mark.get(series) ?? 0;
       for await (const [, row] of this.#table.entries(rangeAfter(series, last))) {
-        const { number, purges } = batchOf(row);
-        room -= purges.length;
-        if (number !== ++last || room < 0) return false;
+        const batch = batchOf(row);
+        room -= batch.purges.length;
+        if (batch.number !== last + 1 || room < 0) return false;
+        missed?.applyBatch(batch, last);
+        last = batch.number;
       }
     }
     return true;

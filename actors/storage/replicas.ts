@@ -31,7 +31,14 @@ import { type VariantId, variantHash, variantId } from '../../protocol/replicati
 import type { Trust } from '../../protocol/replication/provenance/trust.ts';
 import { META, nextIncarnation } from './meta.ts';
 import { Scrubber, type StorageRule } from './scrubber.ts';
-import { blobOfRecord, CatalogueTables, REPLICA_RECORD, replicaOf, type TableRow } from './tables.ts';
+import {
+  blobOfRecord,
+  CatalogueTables,
+  ofRecords,
+  REPLICA_RECORD,
+  replicaOf,
+  type TableRow,
+} from './tables.ts';
 import { UnusedBlobs } from './unused-blobs.ts';
 import { UtilityArchive } from './utility-archive.ts';
 
@@ -200,7 +207,7 @@ export class ReplicaStore implements ReplicaIndex {
 
   #removed(entry: EntrySummary, reason: 'evicted' | 'damaged'): void {
     if (reason === 'evicted') this.catalogue.utility.eviction.evicted(entry, this.#world.demand.now());
-    this.catalogue.removed(entry.tag);
+    this.catalogue.changedOnDisk(entry.tag);
     this.onAnnounce();
   }
 
@@ -278,14 +285,7 @@ export class ReplicaStore implements ReplicaIndex {
 
   /** Deletes the stored replicas that match, and those that this release cannot read. See `Entries.deleteWhere`. */
   deleteWhere(matches: (replica: Replica) => boolean): AsyncIterable<number> {
-    const matchesRecord = (record: Uint8Array) => {
-      try {
-        return matches(REPLICA_RECORD.decodeIntact(record));
-      } catch {
-        return true;
-      }
-    };
-    return this.#entries.deleteWhere(matchesRecord, (id) => this.commit(this.catalogue.drop(id)));
+    return this.#entries.deleteWhere(ofRecords(matches), (id) => this.commit(this.catalogue.drop(id)));
   }
 
   /** See `Entries.compact`. */
@@ -475,6 +475,11 @@ export class ReplicaStore implements ReplicaIndex {
   async #encrypt(replica: Replica): Promise<void> {
     if (!replica.body) await this.#blobs.encrypt(replica.content);
     await this.#write(this.catalogue.describe(replica).id, replica);
+  }
+
+  /** See `UnusedBlobs.search`. */
+  searchUnused(): Promise<void> {
+    return this.#unused.search();
   }
 
   /** See `UnusedBlobs.delete`. */

@@ -268,3 +268,14 @@ export class CatalogueTables {
     await this.versions.batch(versions, { sync: true });
   }
 }
+
+/** Turns a test of replicas into one of their records. A record that this release cannot read matches. */
+export const ofRecords =
+  (matches: (replica: Replica) => boolean) =>
+  (record: Uint8Array): boolean => {
+    try {
+      return matches(REPLICA_RECORD.decodeIntact(record));
+    } catch {
+      return true;
+    }
+  };

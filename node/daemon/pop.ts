@@ -210,7 +210,6 @@ export async function startPop(
   onClose('blobs', () => store.blobs.close());
   onClose('replicas', () => store.replicas.close());
 
-  if (disks.roster) onClose('disks', disks.roster.watch());
   const clockWatch = await ClockWatch.open(database, world);
 
   const network = await platform.connect(known, operator);
@@ -360,6 +359,11 @@ export async function startPop(
     followClock(pop, stepMs, world);
     if (stepMs < 0) misdated.suspect();
   });
+  if (disks.roster)
+    onClose(
+      'disks',
+      disks.roster.watch((disk) => store.takeBack(disk).then(() => misdated.suspect())),
+    );
   onClose('clock', () => clockWatch.stop());
   const sample = () => {
     capacity.sample();

@@ -147,14 +147,16 @@ function* resourceProblems({
     yield problem(
       'RESPONSES_UNWRITABLE',
       what,
-      diskRemedy(replicas.writeFailure, { dataDir: disks.paths.join(' or ') }),
+      diskRemedy(replicas.writeFailure, {
+        dataDir: disks.set.working.map((disk) => disks.paths[disk]).join(' or '),
+      }),
     );
   }
   for (const [path, reason] of disks.failures)
     yield problem(
       'DISK_FAILED',
       `${path} is not used (${reason})`,
-      'repair it or remove it from storage.disks, then restart this PoP',
+      'mount it again; if you replace it or remove it from storage.disks, restart this PoP',
       path,
     );
   const { objects, budget } = config.storage;

@@ -12,6 +12,9 @@ export async function openDirectory(path: string): Promise<Disk> {
   return new Directory(path);
 }
 
+/** Returns a directory without touching it, because its disk may be absent. */
+export const directoryAt = (path: string): Disk => new Directory(path);
+
 class Directory implements Disk {
   readonly #path: string;
 

@@ -2,6 +2,8 @@ import { randomUUID } from 'node:crypto';
 import { mkdir, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { AbsentDisks } from '../../actors/storage/missed-writes.ts';
+import { DISKS_MAX } from '../../protocol/core/blob-table.ts';
+import { codeOf } from '../../protocol/core/errors.ts';
 import type { Disk } from '../../protocol/core/ports/disk.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { type DiskSpec, disksOf } from '../config/disks.ts';
@@ -18,19 +20,21 @@ import { SEGMENT_FILE } from './segments/segment.ts';
 // loss of a disk costs only its files.
 //
 // A disk that is away misses purges and writes. So each disk has a *label* with a random id, and the *roll* in the data
-// directory lists the ids of those that have missed nothing, and of those that are away. When one of these is back at a
-// start, it catches up before the PoP serves: on purges from the `PurgeArchive`, and on writes from `MissedWrites`.
+// directory lists the ids of those that have missed nothing, and of those that are away. When one of these is back, it
+// catches up before it serves: on purges from the `PurgeArchive`, and on writes from `MissedWrites` (`disk-return.ts`).
 // Any other disk is emptied, and so is one for which either record is incomplete.
 // A store that has only ever used its data directory has neither file.
 
 /** Interval at which the labels are looked for, ms. Open files keep working after an unmount, so no error need occur. */
 const WATCH_MS = 1_000;
+/** Pause after a disk could not be taken back, ms. */
+const RETRY_MS = 60_000;
 /** Budget of the data directory while no directory of `storage.disks` can be used, bytes. */
 const MAKESHIFT_BYTES = 256 << 20;
 const VANISHED = `the directory or its ${LABEL_FILE} has vanished, as by an unmount`;
 
 export interface StoreDisks {
-  /** The directories that worked at the start, by the numbers of `set`. */
+  /** The directories, also the absent ones, by the numbers of `set`. */
   readonly paths: readonly string[];
   readonly set: DiskSet;
   /** The reason for each directory that is not in use. */
@@ -44,8 +48,23 @@ export interface StoreDisks {
 type Deps = Pick<World, 'clock' | 'log'>;
 
 interface Prepared extends DiskSpec {
+  /** Empty for a disk that has been absent since the start. */
   readonly id: string;
 }
+
+/** A disk that is back in a running PoP. */
+export interface ReturningDisk {
+  readonly disk: number;
+  readonly path: string;
+  /** Checks the directory, and empties it unless it is away by the roll, and passes the test. */
+  prepare(canCatchUp: () => Promise<boolean>): Promise<void>;
+  /** Whether all writes that it has missed are still recorded. */
+  isRemembered(): boolean;
+  /** Records that it has caught up. Throws `STORE_*`. */
+  admit(): void;
+}
+
+type TakeBack = (returning: ReturningDisk) => Promise<void>;
 
 /** Prepares the directories of the store, and leaves out those that fail. Throws `STORE_*` if the data directory does. */
 export async function openDisks(
@@ -91,19 +110,30 @@ export async function openDisks(
     log.warn('storage.disks omits the data directory, so you can delete its folders responses and blobs', {
       dataDir,
     });
-  const roster = new DiskRoster(roll, working, failures, deps);
-  return { paths, set: roster.set, failures, fastPathsOff: await probe(paths), roster };
+  const absent = disksOf(config).flatMap((disk) => (paths.includes(disk.path) ? [] : { ...disk, id: '' }));
+  const all = [...working, ...absent].slice(0, DISKS_MAX);
+  const roster = new DiskRoster(roll, all, failures, deps);
+  return {
+    paths: all.map(({ path }) => path),
+    set: roster.set,
+    failures,
+    fastPathsOff: await probe(paths),
+    roster,
+  };
 }
 
 /** Keeps the roll while disks leave and return. */
 export class DiskRoster implements AbsentDisks {
   readonly set: DiskSet;
   readonly #roll: Roll;
-  readonly #disks: readonly Prepared[];
+  readonly #disks: Prepared[];
+  /** When each disk may be taken back, monotonic ms. One with errors must first vanish, as for a repair. */
+  readonly #retryAt = new Map<number, number>();
+  #returning: number | undefined;
   readonly #failures: Map<string, string>;
   readonly #deps: Deps;
 
-  constructor(roll: Roll, disks: readonly Prepared[], failures: Map<string, string>, deps: Deps) {
+  constructor(roll: Roll, disks: Prepared[], failures: Map<string, string>, deps: Deps) {
     this.#roll = roll;
     this.#disks = disks;
     this.#failures = failures;
@@ -111,6 +141,7 @@ export class DiskRoster implements AbsentDisks {
     this.set = new DiskSet(
       disks.map(({ budget }) => budget),
       { now: () => deps.clock.monotonic(), giveUp: (disk, { message }) => this.#giveUp(disk, message) },
+      disks.flatMap(({ id }, disk) => (id ? disk : [])),
     );
   }
 
@@ -118,7 +149,7 @@ export class DiskRoster implements AbsentDisks {
     return this.#roll.entries.away.length > 0;
   }
 
-  /** The disks that are back, until `admit`. */
+  /** The disks that are back at the start, until `admit`. */
   get returned(): readonly Prepared[] {
     return this.#disks.filter(({ id }) => this.#roll.entries.away.includes(id));
   }
@@ -148,11 +179,14 @@ export class DiskRoster implements AbsentDisks {
     this.#roll.update({ away: [] });
   }
 
-  /** Gives up the disks that vanish. Returns a function that ends this. */
-  watch(): () => void {
+  /** Gives up the disks that vanish, and takes back those that return. Returns a function that ends this. */
+  watch(takeBack: TakeBack): () => void {
     let cancel: (() => void) | undefined;
     const later = (): void => {
-      cancel = this.#deps.clock.after(WATCH_MS, () => void this.#look().then(() => cancel && later()));
+      cancel = this.#deps.clock.after(
+        WATCH_MS,
+        () => void this.#look(takeBack).then(() => cancel && later()),
+      );
     };
     later();
     return () => {
@@ -161,14 +195,65 @@ export class DiskRoster implements AbsentDisks {
     };
   }
 
-  async #look(): Promise<void> {
+  async #look(takeBack: TakeBack): Promise<void> {
     for (const [disk, { path }] of this.#disks.entries()) {
-      const isGone = this.set.working.includes(disk) && (await hasVanished(path));
+      if (disk === this.#returning) continue;
+      if (!this.set.working.includes(disk)) {
+        if ((await this.#isBack(disk, path)) && this.#returning === undefined)
+          void this.#takeBack(disk, takeBack);
+        continue;
+      }
+      const isGone = await hasVanished(path);
       if (!this.set.working.includes(disk)) continue;
       // The last disk is only reported. It stays in the store, and so misses nothing.
       if (!isGone) this.#failures.delete(path);
       else if (this.set.working.length > 1 && this.#giveUp(disk, VANISHED)) this.set.remove(disk);
       else noteFailure(this.#failures, path, VANISHED, this.#deps.log);
+    }
+  }
+
+  /** Only a label of this store counts. An empty directory may be the mount point without its disk. */
+  async #isBack(disk: number, path: string): Promise<boolean> {
+    if (await hasVanished(path)) this.#retryAt.delete(disk);
+    if (this.#deps.clock.monotonic() < (this.#retryAt.get(disk) ?? 0)) return false;
+    return (await readLabel(path).catch(() => undefined))?.store === this.#roll.entries.store;
+  }
+
+  /** Never rejects. */
+  async #takeBack(disk: number, takeBack: TakeBack): Promise<void> {
+    const [spec, roll, { clock, log }] = [this.#disks[disk], this.#roll, this.#deps];
+    if (!spec) return;
+    const { path } = spec;
+    let id = '';
+    this.#returning = disk;
+    try {
+      await takeBack({
+        disk,
+        path,
+        prepare: async (canCatchUp) => {
+          if (await hasVanished(path)) throw new Error(VANISHED);
+          id = await prepare(path, false, roll, roll.entries.disks, log);
+          if (!(await canCatchUp())) await empty(path, log);
+          await mkdir(join(path, 'responses'), { recursive: true, mode: 0o700 });
+          // The budget does not know the partial blobs.
+          await new BlobFiles(join(path, 'blobs')).sweep(Number.POSITIVE_INFINITY, 0);
+          this.#disks[disk] = { ...spec, id };
+        },
+        isRemembered: () => roll.entries.away.includes(id),
+        admit: () => {
+          if (!this.set.working.includes(disk)) return;
+          const { disks, away } = roll.entries;
+          roll.update({ disks: [...disks, id], away: away.filter((other) => other !== id) });
+          this.#failures.delete(path);
+          log.info('disks have returned', { paths: [path] });
+        },
+      });
+    } catch (error) {
+      if (codeOf(error) === 'CANCELLED') return;
+      this.#retryAt.set(disk, Math.max(this.#retryAt.get(disk) ?? 0, clock.monotonic() + RETRY_MS));
+      this.#failures.set(path, (error as Error).message);
+    } finally {
+      this.#returning = undefined;
     }
   }
 
@@ -181,11 +266,12 @@ export class DiskRoster implements AbsentDisks {
     try {
       this.#roll.update({
         disks: disks.filter(isOther),
-        away: reason === VANISHED ? [...away, failed.id] : away.filter(isOther),
+        away: reason === VANISHED && disks.includes(failed.id) ? [...away, failed.id] : away.filter(isOther),
       });
     } catch {
       return false;
     }
+    if (reason !== VANISHED) this.#retryAt.set(disk, Number.POSITIVE_INFINITY);
     noteFailure(this.#failures, failed.path, reason, this.#deps.log);
     return true;
   }

@@ -5,7 +5,7 @@ import * as v from 'valibot';
 import type { OwnAnnouncement } from '../../actors/placement/announcer.ts';
 import type { StoredListing } from '../../actors/placement/new-files.ts';
 import { META } from '../../actors/storage/meta.ts';
-import { MissedWrites } from '../../actors/storage/missed-writes.ts';
+import type { MissedWrites } from '../../actors/storage/missed-writes.ts';
 import { NoticeStore } from '../../actors/storage/notice-store.ts';
 import { PurgeArchive } from '../../actors/storage/purge-archive.ts';
 import { ReplicaStore, type ReplicaStoreOptions } from '../../actors/storage/replicas.ts';
@@ -45,9 +45,10 @@ import type { BlobPlace } from './blobs/chunk-file.ts';
 import { diskError } from './blobs/files.ts';
 import { fileBytes } from './blobs/format.ts';
 import { type BlobDependencies, openBlobs } from './blobs/store.ts';
-import { openDirectory } from './disk.ts';
+import { directoryAt, openDirectory } from './disk.ts';
+import { catchUp, takeBack } from './disk-return.ts';
 import { openLevel } from './level.ts';
-import { type DiskRoster, openDisks, type StoreDisks } from './open-disks.ts';
+import { openDisks, type ReturningDisk, type StoreDisks } from './open-disks.ts';
 import { recordTable } from './record-table.ts';
 import { SegmentStore } from './segments/store.ts';
 import { readPeriods } from './site-periods.ts';
@@ -137,6 +138,7 @@ export interface Store {
   readonly audits: Audits;
   /** Deletes replicas that the charter no longer allows here, and encrypts those whose site has become private. */
   obey(): Promise<void>;
+  takeBack(returning: ReturningDisk): Promise<void>;
 }
 
 /** Opens the blob store, which calls `hooks` to rank blobs and to report lost ones. */
@@ -204,7 +206,10 @@ export async function openStoreFiles(
     disks,
     place: { ...folders, table: table.memory },
     openBlobs: (hooks) => openBlobs({ ...folders, ...sizes, table, disks: disks.set }, { ...deps, ...hooks }),
-    openDisk: (name, disk) => openDirectory(join(disk === undefined ? dataDir : disks.paths[disk]!, name)),
+    openDisk: async (name, disk) => {
+      const path = join(disk === undefined ? dataDir : disks.paths[disk]!, name);
+      return disk === undefined || disks.set.working.includes(disk) ? openDirectory(path) : directoryAt(path);
+    },
   };
 }
 
@@ -230,6 +235,7 @@ export async function openStore(
   const { log, metrics, clock, demand, random, disks } = deps;
   const { self, privateKey, storageKey = privateKey } = identity;
   let replicas: ReplicaStore | undefined;
+  let segments: SegmentStore | undefined;
   const failed = (error: unknown) => log.error('store cleanup failed', { error: String(error) });
   const dataDisk = disks.paths.indexOf(dataDir);
   const freeSpace = async (bytes: number) =>
@@ -241,13 +247,15 @@ export async function openStore(
   const hybrid = new HybridClock(self);
   const capacity = Math.min(PURGES_MAX, (PURGES_SHARE * memory.history) / BATCHED_PURGE_BYTES);
   const periods = await readPeriods(database);
-  const purges = new PurgeSet({
-    self,
-    periods,
-    secretOf: (site) => sites.ofId(site)?.secret,
-    capacity,
-    random,
-  });
+  const newPurgeSet = () =>
+    new PurgeSet({
+      self,
+      periods,
+      secretOf: (site) => sites.ofId(site)?.secret,
+      capacity,
+      random,
+    });
+  const purges = newPurgeSet();
   const texts = new TextRecords();
   const drains = new DrainNotices();
   const witnesses = await deps.openDisk('witness');
@@ -281,8 +289,8 @@ export async function openStore(
       estimates: deps.estimates,
       hybrid,
       reconciled: () => notices.reconciled && !notices.damaged,
-      openEntries: async (policy) =>
-        SegmentStore.open({
+      openEntries: async (policy) => {
+        segments = await SegmentStore.open({
           disks: disks.set,
           folders,
           clock,
@@ -292,7 +300,9 @@ export async function openStore(
           policy,
           secret: encryptionKey(storageKey),
           capacity: storage.objects,
-        }),
+        });
+        return segments;
+      },
       learned: database.table(LEARNED),
       yieldTurn: () => deps.yieldTurn(),
     },
@@ -320,26 +330,18 @@ export async function openStore(
     signatures,
     audits,
     obey,
+    takeBack: async (returning) => {
+      if (segments && missedWrites)
+        await takeBack(returning, newPurgeSet(), {
+          segments,
+          archive,
+          missedWrites,
+          replicas: index,
+          database,
+          obey,
+        });
+    },
   };
-}
-
-/** Applies to the disks that have returned what they have missed besides purges. */
-async function catchUp(
-  roster: DiskRoster,
-  replicas: ReplicaStore,
-  database: Database,
-  log: Log,
-): Promise<MissedWrites> {
-  const missed = await MissedWrites.open(database, roster, log);
-  if (roster.returned.length > 0) {
-    await missed.applyTo(replicas);
-    // A site may have become private or forbidden meanwhile, which `obeyCharter` must look for again.
-    await database.table(META).del('sites');
-    log.info('disks have returned', { paths: roster.returned.map(({ path }) => path) });
-    roster.admit();
-  }
-  await missed.prune();
-  return missed;
 }
 
 const replicaOptions = (

@@ -1,4 +1,5 @@
-import { execSync } from 'node:child_process';
+import { execFileSync, execSync, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdirSync, readdirSync, renameSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -10,11 +11,16 @@ import { IS_LONG } from '../support/programs.ts';
 const pathsOf = (name: string, count: number, bytes: number): string[] =>
   Array.from({ length: count }, (_, at) => `/${bytes}/${name}-${at}.bin`);
 
-async function start(...flags: string[]) {
+const UNSHARE = ['--user', '--map-root-user', '--mount'];
+const CAN_MOUNT = spawnSync('unshare', [...UNSHARE, 'mount', '-t', 'tmpfs', 'none', '/tmp']).status === 0;
+
+const start = (...flags: string[]) => startBy([], flags);
+
+async function startBy(launcher: readonly string[], flags: readonly string[]) {
   const origin = await startOrigin();
   origin.sizeOf = (path) => Number(path.split('/')[1]);
   const dataDir = scratch(onTestFinished);
-  const launch = () => startDaemon(dataDir, ['--origin', origin.url, ...flags]);
+  const launch = () => startDaemon(dataDir, ['--origin', origin.url, ...flags], undefined, launcher);
   let pop = await launch();
   onTestFinished(async () => {
     await pop.stop('SIGKILL');
@@ -69,7 +75,7 @@ describe('The store of a running PoP', () => {
     const { running, missesOf, restart, status } = await start(
       '--storage-disks',
       `${good}=100MiB,${bad}=200MiB`,
-      '--http-warm',
+      '--http-own-requests',
       'off',
     );
     const failed = async () =>
@@ -95,36 +101,90 @@ describe('The store of a running PoP', () => {
     expect((await status()).storage.diskBudget).toBe(300 * 2 ** 20);
   });
 
-  it.runIf(IS_LONG).each([
-    { purges: 3_000, isKept: true },
-    { purges: 12_000, isKept: false },
-  ])('lets no purged file return with a disk that has missed $purges purges', async ({ purges, isKept }) => {
-    const disk = join(scratch(onTestFinished), 'disk');
-    mkdirSync(disk);
-    const { running, missesOf, restart } = await start(
-      '--storage-disks',
-      `${disk}=1GiB`,
-      '--memory-history',
-      '1MiB',
-      '--http-warm',
-      'off',
-    );
-    const [kept, purged] = [pathsOf('kept', 2, 5_000), pathsOf('purged', 2, 6_000)];
-    const paths = [...kept, ...purged];
-    await expect.poll(() => missesOf(paths)).toEqual([]);
-    await restart(() => renameSync(disk, `${disk}.away`));
-    await running().rpc('purge', { tag: 'dir-6000' });
-    for (let done = 0; done < purges; done += 25) {
-      const tag = Array.from({ length: 25 }, (_, at) => `t${done + at}`).join(' ');
-      await until('the budget allows it', () =>
-        running()
-          .rpc('purge', { tag })
-          .then(() => true),
+  it.runIf(CAN_MOUNT)(
+    'leaves an empty mount point alone, and takes its disk back while it runs',
+    async () => {
+      const root = scratch(onTestFinished);
+      const [good, device, point] = [join(root, 'good'), join(root, 'device'), join(root, 'point')];
+      for (const path of [good, device, point]) mkdirSync(path);
+      const namespace = spawn('unshare', [...UNSHARE, 'sh', '-c', 'echo; read end']);
+      onTestFinished(() => void namespace.stdin.end());
+      await once(namespace.stdout, 'data');
+      const enter = ['-t', `${namespace.pid}`, '--user', '--mount', '--preserve-credentials', '--wd'];
+      const inside = (...command: string[]) => execFileSync('nsenter', [...enter, ...command]);
+      inside('mount', '-t', 'tmpfs', 'none', device);
+      inside('mount', '--bind', device, point);
+      const { running, missesOf, restart, status } = await startBy(
+        ['nsenter', ...enter],
+        ['--storage-disks', `${good}=100MiB,${point}=400MiB`, '--http-own-requests', 'off'],
       );
-    }
-    await restart(() => renameSync(`${disk}.away`, disk));
-    expect(await missesOf(paths)).toEqual(isKept ? purged : paths);
-  });
+      const hasFailed = async () => (await status()).problems.some(({ code }) => code === 'DISK_FAILED');
+      const filesOf = (name: string) => [5_000, 100_000].flatMap((bytes) => pathsOf(name, 4, bytes));
+      const [purged, written] = [filesOf('purged'), filesOf('written')];
+      const paths = [...filesOf('kept'), ...purged, ...written];
+      for (const startsWithout of [false, true]) {
+        await expect.poll(() => missesOf(paths)).toEqual([]);
+        await expect.poll(async () => (await status()).storage.replicas).toBe(paths.length);
+        inside('umount', '--lazy', point);
+        await until('the disk is missed', hasFailed);
+        if (startsWithout) await restart();
+        for (const path of purged) await running().rpc('purge', { url: `http://www.test${path}` });
+        for (const path of written)
+          await http({
+            url: `${running().ready.http}${path}`,
+            method: 'DELETE',
+            headers: { host: 'www.test' },
+          });
+        expect([await hasFailed(), readdirSync(point)]).toEqual([true, []]);
+        inside('mount', '--bind', device, point);
+        await until('the disk is used', async () => !(await hasFailed()));
+        expect(await missesOf(paths)).toEqual([...purged, ...written]);
+      }
+    },
+  );
+
+  it.runIf(IS_LONG).each([
+    { purges: 3_000, isKept: true, restarts: true },
+    { purges: 12_000, isKept: false, restarts: true },
+    { purges: 8_000, isKept: true, restarts: false },
+    { purges: 12_000, isKept: false, restarts: false },
+  ])(
+    'lets no purged file return with a disk that has missed $purges purges (restart: $restarts)',
+    async ({ purges, isKept, restarts }) => {
+      const disk = join(scratch(onTestFinished), 'disk');
+      mkdirSync(disk);
+      const { running, missesOf, restart } = await start(
+        '--storage-disks',
+        `${disk}=1GiB`,
+        '--memory-history',
+        '1MiB',
+        '--http-own-requests',
+        'off',
+      );
+      const [kept, purged] = [pathsOf('kept', 2, 5_000), pathsOf('purged', 2, 6_000)];
+      const paths = [...kept, ...purged];
+      await expect.poll(() => missesOf(paths)).toEqual([]);
+      await restart(() => renameSync(disk, `${disk}.away`));
+      await running().rpc('purge', { tag: 'dir-6000' });
+      for (let done = 0; done < purges; done += 25) {
+        const tag = Array.from({ length: 25 }, (_, at) => `t${done + at}`).join(' ');
+        await until('the budget allows it', () =>
+          running()
+            .rpc('purge', { tag })
+            .then(() => true),
+        );
+      }
+      const bringBack = () => renameSync(`${disk}.away`, disk);
+      if (restarts) await restart(bringBack);
+      else bringBack();
+      await until('the disk is used', async () =>
+        (await running().rpc<Result<'status'>>('status')).problems.every(
+          ({ code }) => code !== 'DISK_FAILED',
+        ),
+      );
+      expect(await missesOf(paths)).toEqual(isKept ? purged : paths);
+    },
+  );
 
   it('starts with a new data directory beside its old disk, and names the command that adopts it', async () => {
     const disk = join(scratch(onTestFinished), 'a disk');

@@ -65,7 +65,9 @@ export interface BlobDependencies {
  */
 export async function openBlobs(options: BlobOptions, deps: BlobDependencies): Promise<Blobs> {
   await preparePageCache();
-  const folders = options.directories.map(async (directory): Promise<Folder> => {
+  const folders = options.directories.map(async (directory, disk): Promise<Folder> => {
+    if (!options.disks.working.includes(disk))
+      return { files: new BlobFiles(directory), partials: new Map() };
     try {
       const files = await BlobFiles.open(directory);
       return { files, partials: await files.sweep(Date.now(), PARTIAL_AGE_MS) };

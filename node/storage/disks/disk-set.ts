@@ -17,18 +17,18 @@ export interface DiskSupervisor {
 /** The disks of a store, by number: which one takes a new file, and which ones have failed. */
 export class DiskSet {
   readonly spaces: readonly DiskSpace[];
-  /** Called once for a disk that is given up. */
+  /** Called when a disk is given up. */
   onFailure: (disk: number) => void = () => undefined;
   readonly #supervisor: DiskSupervisor | undefined;
   readonly #errorsAt: number[][];
   #working: readonly number[];
 
   /** `budgets`: bytes that the store may take on each disk. */
-  constructor(budgets: readonly number[], supervisor?: DiskSupervisor) {
+  constructor(budgets: readonly number[], supervisor?: DiskSupervisor, working = [...budgets.keys()]) {
     this.spaces = budgets.map((budget) => new DiskSpace(budget));
     this.#supervisor = supervisor;
     this.#errorsAt = budgets.map(() => []);
-    this.#working = [...budgets.keys()];
+    this.#working = working;
   }
 
   get working(): readonly number[] {
@@ -55,6 +55,11 @@ export class DiskSet {
     this.#errorsAt[disk] = recent.length < FAILURE.errors ? recent : [];
     if (recent.length >= FAILURE.errors && this.#supervisor.giveUp(disk, error)) this.remove(disk);
     return true;
+  }
+
+  /** Uses a disk that has returned. */
+  add(disk: number): void {
+    this.#working = [...this.#working, disk].sort((a, b) => a - b);
   }
 
   /** Stops using a disk that is not the last one. */

@@ -23,6 +23,7 @@ import type { World } from '../../../protocol/core/ports/world.ts';
 import type { DiskSet } from '../disks/disk-set.ts';
 import { BodyCodec } from './body.ts';
 import { restoreCounts, saveCounts } from './counts-file.ts';
+import { appendDeletion, deleteAndClose, type Missed } from './deletions.ts';
 import {
   byUtility,
   EVICTED_SHARE,
@@ -32,7 +33,6 @@ import {
   SEGMENTS_PER_BUDGET,
 } from './evictor.ts';
 import {
-  DELETION,
   decodeEntry,
   diskAt,
   ENCRYPTED,
@@ -43,7 +43,6 @@ import {
   isSameHash,
   type KeyHash,
   keyAt,
-  keyWith,
   SEGMENT_UNITS,
   UNIT,
 } from './format.ts';
@@ -79,7 +78,6 @@ const BLOCKS_PER_TURN = 8;
 const SAVE_MS = 3_600_000;
 /** Maximum size of the deletions that are buffered while the disk fails, bytes. */
 const DELETIONS_WAITING_MAX = 8 * 1024 * 1024;
-const EMPTY = new Uint8Array();
 
 /** Returns the length at which a segment is full. */
 export const segmentBytesFor = (budgetBytes: number): number =>
@@ -105,8 +103,13 @@ interface FoundEntry extends Entry {
 export class SegmentStore implements Entries {
   readonly loaded: Promise<void>;
   readonly #options: SegmentStoreOptions;
-  readonly #logs: readonly SegmentLog[];
-  readonly #evictors: readonly Evictor[];
+  /** By disk. One that has been absent since the start leaves a hole. */
+  readonly #logs: SegmentLog[] = [];
+  readonly #evictors: Evictor[] = [];
+  readonly #abandoning = new Map<number, Promise<void>>();
+  #attaching = Promise.resolve();
+  /** Resolves when no log is being loaded into the table. */
+  #loading: Promise<void>;
   readonly #table: EntryTable;
   readonly #codec: BodyCodec;
   readonly #limit: Limit;
@@ -120,12 +123,25 @@ export class SegmentStore implements Entries {
   #isClosed = false;
 
   private constructor(options: SegmentStoreOptions, logs: readonly SegmentLog[]) {
-    const { capacity, policy, random, disks, metrics } = options;
+    const { capacity, policy, disks, metrics } = options;
     this.#options = options;
-    this.#logs = logs;
     this.#table = new EntryTable(capacity, policy.blobs, policy.now());
     this.#codec = new BodyCodec(options.secret);
     this.#limit = declareLimit(metrics, 'storage.objects', { max: capacity, used: () => this.count });
+    for (const log of logs) this.#install(log);
+    for (const [disk, space] of disks.spaces.entries())
+      space.join({
+        bytes: () => this.#evictors[disk]?.claimed ?? 0,
+        free: (bytes) => this.#loading.then(() => this.#evictors[disk]?.free(bytes) ?? 0),
+      });
+    disks.onFailure = (disk) => this.#abandoning.set(disk, this.#abandon(disk));
+    this.loaded = this.#load(logs);
+    this.#loading = this.loaded;
+    this.#counting = this.loaded.then(() => this.#resume());
+  }
+
+  #install(log: SegmentLog): void {
+    const { policy, random, disks } = this.#options;
     const host: EvictorHost = {
       random,
       policy,
@@ -133,30 +149,45 @@ export class SegmentStore implements Entries {
       read: (place) => this.#read(place).catch(() => undefined),
       evict: (place, needsDeletion) => this.#remove(place, 'evicted', needsDeletion),
     };
-    this.#evictors = logs.map((log) => {
-      const space = disks.spaces[log.number]!;
-      const evictor = new Evictor(host, log, space);
-      space.join({
-        bytes: () => evictor.claimed,
-        free: (bytes) => this.loaded.then(() => evictor.free(bytes)),
-      });
-      return evictor;
-    });
-    disks.onFailure = (disk) => void this.#abandon(disk);
-    this.loaded = this.#load();
-    this.#counting = this.loaded.then(() => this.#resume());
+    this.#logs[log.number] = log;
+    this.#evictors[log.number] = new Evictor(host, log, disks.spaces[log.number]!);
   }
 
   /** Opens the store without waiting for the table, which loads in the background, newest entries first. */
   static async open(options: SegmentStoreOptions): Promise<SegmentStore> {
-    const { folders, disks, policy } = options;
-    const logs = folders.map((disk, number) =>
-      SegmentLog.open(
-        { ...options, disk, number, blobOf: policy.blobOf, failed: (error) => disks.report(number, error) },
-        segmentBytesFor(disks.spaces[number]!.budget),
-      ),
+    const { folders, disks } = options;
+    const logs = folders.flatMap((folder, disk) =>
+      disks.working.includes(disk) ? openLog(options, folder, disk) : [],
     );
     return new SegmentStore(options, await Promise.all(logs));
+  }
+
+  /**
+   * Takes a disk back, one at a time. `prepare` runs when its old files are closed, and no `deleteWhere` can end without
+   * it. Resolves when the deletions of all that it has missed are durable. Throws `STORE_*` or `CANCELLED`.
+   */
+  attach(disk: number, folder: Disk, prepare: () => Promise<Missed>): Promise<void> {
+    const attached = Promise.all([this.#attaching, this.loaded, this.#abandoning.get(disk)]).then(
+      async () => {
+        const missed = await prepare();
+        if (missed.isPurged)
+          for await (const _ of deleteAndClose(await openLog(this.#options, folder, disk), missed.isPurged)) {
+            await sleep(this.#options.clock, 0);
+            if (this.#isClosed) throw new PresageError('CANCELLED');
+          }
+        const log = await openLog(this.#options, folder, disk);
+        this.#install(log);
+        this.#options.disks.add(disk);
+        this.#changed = new KeyHashSet();
+        this.#loading = this.#load([log], missed);
+        await this.#loading;
+        if (this.#isClosed) throw new PresageError('CANCELLED');
+        for (const one of this.#working) this.#evictSoon(one);
+        await log.flush(true);
+      },
+    );
+    this.#attaching = attached.catch(() => undefined);
+    return attached;
   }
 
   get #isLoading(): boolean {
@@ -198,7 +229,7 @@ export class SegmentStore implements Entries {
   }
 
   async free(bytes: number, disk: number): Promise<void> {
-    if (!this.#isLoading) await this.#evictors[disk]!.free(bytes);
+    if (!this.#isLoading) await this.#evictors[disk]?.free(bytes);
   }
 
   async get(key16: Key16): Promise<readonly Entry[]> {
@@ -336,8 +367,14 @@ export class SegmentStore implements Entries {
     matches: (record: Uint8Array) => boolean,
     drop: (key: EntryKey) => Promise<void>,
   ): AsyncGenerator<number> {
-    await this.#inLogs();
-    for (const log of this.#working) yield* this.#deleteIn(log, matches, drop);
+    // A disk may return meanwhile.
+    for (const done = new Set<SegmentLog>(); ; ) {
+      await this.#inLogs();
+      const log = this.#working.find((one) => !done.has(one));
+      if (!log) break;
+      done.add(log);
+      yield* this.#deleteIn(log, matches, drop);
+    }
     await Promise.all(this.#working.map((log) => log.flush(true)));
   }
 
@@ -402,6 +439,7 @@ export class SegmentStore implements Entries {
   async #inLogs(): Promise<void> {
     await this.loaded;
     await Promise.allSettled(this.#waiting);
+    await this.#attaching;
   }
 
   #logOf({ position }: EntryPlace): SegmentLog {
@@ -464,7 +502,7 @@ export class SegmentStore implements Entries {
   async #abandon(disk: number): Promise<void> {
     const { clock, policy } = this.#options;
     const stopped = this.#evictors[disk]!.stop();
-    await this.loaded;
+    await this.#loading;
     for (const places of this.#table.batches(SWEEP_ROWS)) {
       if (this.#isClosed) break;
       for (const place of places) {
@@ -504,25 +542,25 @@ export class SegmentStore implements Entries {
     }
   }
 
-  async #load(): Promise<void> {
-    await Promise.all(this.#logs.map((log) => this.#loadLog(log)));
+  async #load(logs: readonly SegmentLog[], missed?: Missed): Promise<void> {
+    await Promise.all(logs.map((log) => this.#loadLog(log, missed)));
     this.#changed = undefined;
   }
 
   /** Loads a log from the newest row to the oldest. Only the first row of each key counts. */
-  async #loadLog(log: SegmentLog): Promise<void> {
+  async #loadLog(log: SegmentLog, missed?: Missed): Promise<void> {
     const deleted = new KeyHashSet();
     try {
       for (const segment of log.segments.filter(({ units }) => units > 0).reverse()) {
         let blocks = 0;
         for await (const rows of segment.rows(true)) {
-          for (const row of rows) this.#loadRow(log, row, log.positionOf(segment, row.unit), deleted);
+          for (const row of rows) this.#loadRow(log, row, log.positionOf(segment, row.unit), deleted, missed);
           // Reads from the page cache do not let requests in.
           if (++blocks % BLOCKS_PER_TURN === 0) await sleep(this.#options.clock, 0);
         }
         // After a crash, the index is still missing. On a disk that cannot be written, it stays in memory.
         await segment.finish().catch(() => undefined);
-        if (this.#table.isFull || this.#isClosed) break;
+        if ((this.#table.isFull && !missed) || this.#isClosed) break;
       }
     } catch (error) {
       // Stop here, because older segments may contain entries that the unreadable one deletes.
@@ -531,15 +569,18 @@ export class SegmentStore implements Entries {
     log.recount();
   }
 
-  #loadRow(log: SegmentLog, row: IndexRow, position: number, deleted: KeyHashSet): void {
+  #loadRow(log: SegmentLog, row: IndexRow, position: number, deleted: KeyHashSet, missed?: Missed): void {
     if (row.units === 0) deleted.add(row);
     if (deleted.has(row)) return;
     const known = this.#table.placeOf(row);
     if (known && this.#logOf(known) === log) return;
-    const isOutdated = this.#changed?.has(row);
+    // What another disk has got during an absence is newer.
+    const isOutdated =
+      this.#changed?.has(row) || (missed && (known !== undefined || missed.isWritten(row.tag)));
     if (!known && !isOutdated && !this.#table.isFull) {
       const blob = row.blob ? this.#options.policy.blobs.refer(row.blob, log.number) : 0;
       this.#table.add(row, position, row.units, blob);
+      missed?.restored(row.tag);
       return;
     }
     deleted.add(row);
@@ -555,7 +596,7 @@ export class SegmentStore implements Entries {
     );
     if (this.#isClosed) return;
     // The operator may have lowered the budget.
-    for (const evictor of this.#evictors) void evictor.run();
+    for (const log of this.#working) this.#evictSoon(log);
     this.#saveLater();
   }
 
@@ -582,11 +623,10 @@ export class SegmentStore implements Entries {
   }
 }
 
-function appendDeletion(log: SegmentLog, { tag, mark }: KeyHash): void {
-  const key = keyWith({ tag, mark });
-  log.append(encodeEntry({ kind: DELETION, encoding: 0, key, record: EMPTY, body: EMPTY }), {
-    tag,
-    mark,
-    units: 0,
-  });
+function openLog(options: SegmentStoreOptions, disk: Disk, number: number): Promise<SegmentLog> {
+  const { disks, policy } = options;
+  return SegmentLog.open(
+    { ...options, disk, number, blobOf: policy.blobOf, failed: (error) => disks.report(number, error) },
+    segmentBytesFor(disks.spaces[number]!.budget),
+  );
 }

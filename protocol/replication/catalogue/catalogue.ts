@@ -329,8 +329,8 @@ export class Catalogue {
     return draft;
   }
 
-  /** Logs a change for the peers after the store has evicted or lost the entry with this tag. */
-  removed(tag: number): void {
+  /** Logs a change for the peers after the store has evicted, lost or regained the entry with this tag. */
+  changedOnDisk(tag: number): void {
     this.onChange(prefixOfTag(tag));
     for (const id of this.log.withTag(tag)) this.log.append(id);
   }

@@ -420,10 +420,10 @@ describe('Catalogue announcements', () => {
     const heldRows = () => catalogue.log.publish()?.rows.map(({ held }) => held?.content);
     stored.add(page.key16);
     catalogue.restoreVersion(page.key16, version);
-    catalogue.removed(tagOf(page.key16));
+    catalogue.changedOnDisk(tagOf(page.key16));
     expect(heldRows()).toEqual([version.content]);
     stored.clear();
-    catalogue.removed(tagOf(page.key16));
+    catalogue.changedOnDisk(tagOf(page.key16));
     expect(heldRows()).toEqual([undefined]);
   });
 
