@@ -193,7 +193,8 @@ export async function until(
   probe: () => Promise<boolean> | boolean,
   withinMs = 90_000,
 ): Promise<void> {
-  const end = performance.now() + withinMs;
+  const startedAt = performance.now();
+  const end = startedAt + withinMs;
   let last: unknown;
   while (performance.now() < end) {
     try {
@@ -202,7 +203,9 @@ export async function until(
       if (error instanceof Error && error.name === 'AssertionError') throw error;
       last = error;
     }
-    await new Promise((done) => setTimeout(done, 50));
+    // Asking two daemons every 50 ms takes up to 40 % of a core, so a long wait asks less often.
+    const pauseMs = Math.min(300, 50 + (performance.now() - startedAt) / 5);
+    await new Promise((done) => setTimeout(done, pauseMs));
   }
   throw new Error(`not within ${withinMs} ms: ${what}${last ? ` (${String(last)})` : ''}`);
 }
