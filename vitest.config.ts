@@ -1,9 +1,14 @@
+import { join } from 'node:path';
 import { defineConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
+import { filesOutOfTurn } from './test/support/turns.ts';
+
+// The workers share the compile cache of the daemons, so each module has its types stripped only once.
+process.env.NODE_COMPILE_CACHE ??= join(import.meta.dirname, 'node_modules/.cache/presage');
 
 /** Files that take long although they are small. If one started last, the other workers would be idle. */
 const SLOW =
-  /\/(real|fronts|docs|cluster|rules|consensus)\/[^/]+$|\/(demo|dashboard|install|faults|state)\.test/;
+  /\/(real|fronts|docs|cluster|rules|consensus)\/[^/]+$|\/(demo|dashboard|install|faults|state|startup|acme)\.test/;
 
 /** Without earlier durations, as in CI, vitest runs project after project, and judges a file by its size. */
 class SlowFirst extends BaseSequencer {
@@ -38,8 +43,11 @@ const project = (
       ? ['test/support/property-seed.ts']
       : [],
     hookTimeout: testTimeout,
-    expect: { poll: { timeout: 20_000 } },
+    // Polling a daemon costs much more than polling an object.
+    expect: { poll: { timeout: 20_000, interval: ['system', 'compat'].includes(name) ? 150 : 50 } },
     pool: 'forks' as const,
+    // Node loads the sources itself, as in a daemon. Vite's runner is slower, and needed only for `vi.mock`.
+    experimental: { viteModuleRunner: name === 'isolated', nodeLoader: false },
   },
 });
 
@@ -59,7 +67,7 @@ export default defineConfig({
       project('sim', 240_000),
       project('e2e', 300_000),
       project('compat', 180_000),
-      project('system', 600_000),
+      project('system', 600_000, true, { exclude: filesOutOfTurn(process.env.TEST_TURN) }),
     ],
   },
 });

@@ -1,9 +1,11 @@
 import { hash, randomBytes } from 'node:crypto';
 import { cpSync, readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import fs from 'node:fs/promises';
+import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { setImmediate } from 'node:timers/promises';
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { META } from '../../../actors/storage/meta.ts';
 import { VERSIONS } from '../../../actors/storage/tables.ts';
 import { PARAMETERS } from '../../../forecasting/models/recurrent.ts';
@@ -44,39 +46,32 @@ import { popOf } from '../../unit/purge/invalidation/pops.ts';
 import { FirstRelease, HOST } from './first-release.ts';
 
 /** Every change of the disk counts as a step. After the last allowed one, nothing changes, as after a crash. */
-const disk = vi.hoisted(() => {
-  const state = {
-    stepsLeft: Number.POSITIVE_INFINITY,
-    counted:
-      <A extends unknown[], R>(change: (...args: A) => Promise<R>) =>
-      async (...args: A): Promise<R> => {
-        if (state.stepsLeft-- <= 0) throw Object.assign(new Error('no space left'), { code: 'ENOSPC' });
-        return change(...args);
-      },
-  };
-  return state;
-});
+const disk = {
+  stepsLeft: Number.POSITIVE_INFINITY,
+  counted:
+    <A extends unknown[], R>(change: (...args: A) => Promise<R>) =>
+    async (...args: A): Promise<R> => {
+      if (disk.stepsLeft-- <= 0) throw Object.assign(new Error('no space left'), { code: 'ENOSPC' });
+      return change(...args);
+    },
+};
 
-vi.mock('node:fs/promises', async (original) => {
-  const fs = await original<typeof import('node:fs/promises')>();
-  const open: typeof fs.open = async (...args) => {
-    const file = await fs.open(...args);
+// This file has its process to itself, so it can replace these functions for all modules.
+const { open, rename, unlink, rm, writeFile } = fs;
+Object.assign(fs, {
+  async open(...args: Parameters<typeof open>) {
+    const file = await open(...args);
     return Object.assign(file, {
       write: disk.counted(file.write.bind(file)),
       truncate: disk.counted(file.truncate.bind(file)),
     });
-  };
-  const { rename, unlink, rm, writeFile } = fs;
-  const { counted } = disk;
-  return {
-    ...fs,
-    open,
-    rename: counted(rename),
-    unlink: counted(unlink),
-    rm: counted(rm),
-    writeFile: counted(writeFile),
-  };
+  },
+  rename: disk.counted(rename),
+  unlink: disk.counted(unlink),
+  rm: disk.counted(rm),
+  writeFile: disk.counted(writeFile),
 });
+syncBuiltinESMExports();
 
 const OTHER = popOf(7);
 const LONG = `/${'long/'.repeat(60)}`;
