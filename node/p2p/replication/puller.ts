@@ -238,7 +238,7 @@ export class Puller {
       return offered && this.#acceptable(request, offered) ? adjustTimes(offered, demand.now()) : undefined;
     } catch (error) {
       const { code, data } = coded(error);
-      if (code.startsWith('WIRE_')) this.watchdog.countGarbled(holder);
+      if (code.startsWith('WIRE_') || code === 'CONTENT_MISMATCH') this.watchdog.countGarbled(holder);
       if (data.code === 'CONTENT_UNCACHEABLE') request.onUncacheable?.();
       // The peer's reason tells an operator more than `PEER_REFUSED`.
       else metrics.count('pull_failures_total', { code: String(data.code ?? code) });
