@@ -32,7 +32,7 @@ export async function loadMutant(edits: readonly Edit[]): Promise<typeof Consens
       writeFileSync(join(copy, file), code.replaceAll("from '../", `from '${CONSENSUS}/`));
     }
     writeFileSync(join(copy, 'package.json'), '{ "type": "module" }');
-    symlinkSync(join(CONSENSUS, '../node_modules'), join(copy, 'node_modules'));
+    symlinkSync(join(CONSENSUS, '../../node_modules'), join(copy, 'node_modules'));
     return (await import(pathToFileURL(join(copy, 'agreement.ts')).href)).Consensus;
   } finally {
     rmSync(copy, { recursive: true });
