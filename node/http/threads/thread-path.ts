@@ -8,6 +8,7 @@ import type { Resolver } from '../admission/resolver.ts';
 import type { HitContext } from '../cache/context.ts';
 import type { Picker } from '../checks/picker.ts';
 import { type ClientChannel, Handover, sendPrepared } from '../delivery/delivery.ts';
+import type { Encodings } from '../delivery/encodings.ts';
 import type { OpenExchange } from '../exchanges.ts';
 import { hasBody } from '../messages/messages.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
@@ -32,6 +33,7 @@ export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'excha
   readonly passed: PassedUrls;
   readonly hits: StoredHits | undefined;
   readonly passes: Passes | undefined;
+  readonly encodings: Encodings;
   readonly picker: Picker;
   readonly relay: Relay;
   readonly log: RequestLog;
@@ -93,7 +95,7 @@ function choose(
 }
 
 async function serveHit(
-  { context, resolver, picker, delivery, relay, log }: ThreadParts,
+  { context, resolver, encodings, picker, delivery, relay, log }: ThreadParts,
   hits: StoredHits,
   exchange: OpenExchange,
 ): Promise<void> {
@@ -102,6 +104,13 @@ async function serveHit(
   const stored = reply?.source.stored;
   if (response.destroyed) return;
   if (!stored || !resolver.isCurrent(resolved) || picker.takes(exchange, stored, startedAt))
+    return relay.forward(message, response);
+  // The main thread learns here that a text is too large to decode, and then fetches it as it is.
+  if (
+    stored.coding !== 'identity' &&
+    exchange.request.takesDecoded &&
+    encodings.get(stored.replica, 'identity')?.length === 0
+  )
     return relay.forward(message, response);
   relay.countUnsent(exchange, Math.min(PIECE_BYTES, reply.body.whole?.length ?? 0));
   const release =

@@ -160,6 +160,7 @@ export class HttpWorker {
         { clock, clients, resolver, rates: exchanges.quotas.rates, whyNotReady: () => undefined },
       ),
       memory: new MemoryHits(context, new CopyLookup(context), encoded, requests.add, picker),
+      encodings,
       picker,
       exchanges,
       passed: new PassedUrls(data.passed, changes),
