@@ -1,3 +1,4 @@
+import './zlib.ts';
 import type { KeyObject } from 'node:crypto';
 import type { Membership } from '../../../node/cluster/files.ts';
 import type { Identity } from '../../../node/cluster/identity.ts';
