@@ -10,14 +10,14 @@ let origin: OriginUnderTest;
 let under: EdgeUnderTest;
 let ordered: Part[];
 
-/** Serves the pages `/N`, which contain `markup(N)` and a script, and images with `vary`. */
+/** Serves the pages `/N`, which contain `markup(N)`, and images with `vary`. */
 async function begin(markup: (page: string) => string, vary: string) {
   ordered = [];
   origin = await startOrigin(({ url = '' }, response) => {
     const page = /^\/(\d+)$/.exec(url)?.[1];
     const fields = page ? { 'content-type': 'text/html' } : { vary };
     response.writeHead(200, { 'cache-control': 'max-age=60', ...fields });
-    response.end(page ? `${markup(page)}<script src="/${page}.js"></script>` : 'image');
+    response.end(page ? markup(page) : 'image');
   });
   under = await startEdge({ origin: origin.url, deps: { prefetch: (parts) => void ordered.push(...parts) } });
 }
@@ -35,9 +35,11 @@ async function get(path: string, headers: Record<string, string> = BROWSER): Pro
 
 /** Loads a page and prefetches its images. Returns their paths. */
 async function visit(page: number): Promise<string[]> {
+  const scans = () => under.metrics.counts.get('scans_total html scanned') ?? 0;
+  const before = scans();
   await get(`/${page}`);
-  await expect.poll(() => ordered.length, { interval: 5 }).toBeGreaterThan(0);
-  const images = ordered.splice(0).filter(({ key }) => !key.endsWith('.js'));
+  await expect.poll(scans, { interval: 5 }).toBeGreaterThan(before);
+  const images = ordered.splice(0);
   for (const part of images)
     await under.edge.replication.copy(under.site, part, {
       source: 'plan',
