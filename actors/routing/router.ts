@@ -61,7 +61,7 @@ export interface RoutingPort extends Pick<RoutedMembersDeps, 'check' | 'locate'>
   readonly probes: Probes | undefined;
   /** Returns the traffic since the previous call. */
   measure(): LoadReport;
-  describe(): Pick<RoutingReport, 'position' | 'listeners' | 'nameServers' | 'unproven'>;
+  describe(): Pick<RoutingReport, 'position' | 'listeners' | 'nameServers' | 'unproven' | 'overflow'>;
   publish(routing: Routing): void;
 }
 

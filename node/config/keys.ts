@@ -290,7 +290,7 @@ export const KEYS = {
   ),
   'capacity.bandwidth': optional(
     KINDS.rate,
-    'Rate at which this PoP can send. DNS fills it to three quarters. By default, the speed of its network interface, if Linux knows it.',
+    'Rate at which this PoP can send. DNS fills it to three quarters, and large responses slow down to stay below it. By default, the speed of its network interface, if Linux knows it.',
   ),
   'p2p.listen': key(
     KINDS.multiaddrs,

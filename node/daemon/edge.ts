@@ -93,6 +93,7 @@ export function createEdge(
     leaseIssuer: pop.fronts.own,
     written: (changes) => pop.writes.written(changes),
     hostOf: resourceHosts(() => operator.charters.current(), names),
+    overflowTo: (admitted, bytes) => pop.routing.overflow.authorityFor(admitted, bytes),
     clientKey: new Uint8Array(Uint32Array.from({ length: 8 }, () => random.uint32()).buffer),
     cluster: {
       hasPeers: () => peers.connected().length > 0,

@@ -241,6 +241,9 @@ export async function startPop(
     geography,
     machine: platform,
     clock,
+    metrics,
+    charter: () => operator.charters.current(),
+    edge: () => edge,
     census: connections.census,
     profileOf: (pop) => network?.profileOf(pop),
     isForSubscribers: (config.dns.audience ?? unstatedAudience) === 'subscribers',
@@ -290,6 +293,7 @@ export async function startPop(
     { ...base, puller, fronts, writes, platform, actors: () => actors },
     world,
   );
+  routing.sampleUplink();
   onClose('origin', () => origin.close());
   const zones = await ZoneList.read(config, () => operator.charters.current());
   const { certificateAuthority } = platform;
@@ -367,6 +371,7 @@ export async function startPop(
   onClose('clock', () => clockWatch.stop());
   const sample = () => {
     capacity.sample();
+    routing.sampleUplink();
     void misdated.tick();
     connections.census.sample();
     for (const drain of pop.drains.takeOverdue(identity.self, clock.monotonic()))

@@ -6,10 +6,7 @@ import { noRouting, type Routing, type RoutingPort } from '../../actors/routing/
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import type { Geography } from '../../protocol/cluster/charter/geography.ts';
 import { kilometers, roundTripsFrom } from '../../protocol/cluster/charter/positions.ts';
-import type { Profile } from '../../protocol/cluster/membership/profile.ts';
 import { FULL_MESH } from '../../protocol/cluster/membership/topology.ts';
-import type { PopId } from '../../protocol/core/ids.ts';
-import type { Clock } from '../../protocol/core/ports/clock.ts';
 import { commonVersion } from '../../protocol/core/ports/versions.ts';
 import { type Problem, problem } from '../../protocol/core/problems.ts';
 import { closedPorts } from '../../protocol/routing/health.ts';
@@ -20,6 +17,7 @@ import { parseListener } from '../config/listeners.ts';
 import { DNS_PORT, type NameServer, nameServersOf } from '../dns/zones/name-servers.ts';
 import type { Census } from '../p2p/network/census.ts';
 import { listed } from '../platform/wording.ts';
+import { type OverflowDeps, OwnOverflow } from './overflow.ts';
 
 const HTTP_PORT = 80;
 /** Time for which a request from outside shows that clients reach this PoP, real ms. */
@@ -34,15 +32,13 @@ export interface RoutingMachine {
   linkUse?(addresses: readonly string[]): () => MachineUse['link'];
 }
 
-interface OwnRoutingDeps {
+interface OwnRoutingDeps extends OverflowDeps {
   readonly self: PopAddresses;
   readonly geography: Geography;
   readonly machine: RoutingMachine;
-  readonly clock: Clock;
   readonly census: Pick<Census, 'others' | 'certificateOf'>;
   /** See `dns.audience`. */
   readonly isForSubscribers: boolean;
-  profileOf(pop: PopId): Profile | undefined;
   /** Mean share of busy time since the previous call. */
   takeBusy(): number;
 }
@@ -57,6 +53,9 @@ export class OwnRouting {
   listening: { readonly http?: string | undefined } = {};
   readonly meter: LoadMeter;
   readonly port: RoutingPort;
+  readonly overflow: OwnOverflow;
+  /** Tells the edge how busy the link is. Call it at regular intervals. */
+  readonly sampleUplink: () => void;
   readonly #deps: OwnRoutingDeps;
   /** When a client of each address family last sent a request from outside, monotonic ms. */
   readonly #reachedAt = { v4: Number.NEGATIVE_INFINITY, v6: Number.NEGATIVE_INFINITY };
@@ -67,6 +66,12 @@ export class OwnRouting {
     this.#deps = deps;
     this.meter = new LoadMeter({ requests: capacity.requests, bytes: capacity.bandwidth }, clock.monotonic());
     const link = machine.linkUse?.(addressesOf(self));
+    const uplink = machine.linkUse?.(addressesOf(self));
+    this.sampleUplink = () =>
+      deps
+        .edge()
+        .core.context.uplink.sample({ stated: capacity.bandwidth, ...uplink?.() }, clock.monotonic());
+    this.overflow = new OwnOverflow(deps, () => this.current);
     const locate = (addresses: readonly string[]) =>
       addresses.map((one) => geography.describe(one).position).find(Boolean);
     this.#ownNameServers = dns.listen.flatMap(({ host, port }) =>
@@ -76,11 +81,15 @@ export class OwnRouting {
       check: dns.check,
       probes: machine.probes,
       locate,
-      measure: () => this.meter.measure({ busy: takeBusy(), link: link?.() }, clock.monotonic()),
+      measure: () => {
+        this.overflow.targets.measure(clock.monotonic());
+        return this.meter.measure({ busy: takeBusy(), link: link?.() }, clock.monotonic());
+      },
       describe: () => ({
         position: geo.position ?? locate(addressesOf(self)),
         listeners: this.#listeners(),
         nameServers: this.#ownNameServers,
+        overflow: this.overflow.accepted(),
         unproven: addressesOf(self).filter(
           (address) =>
             !deps.isForSubscribers && clock.monotonic() - this.#reachedAt[familyOf(address)] > PROVEN_MS,
@@ -121,6 +130,7 @@ export class OwnRouting {
   *problems(charter: Charter): Iterable<Problem> {
     const { self, census } = this.#deps;
     yield* this.#portProblems();
+    yield* this.overflow.problems();
     for (const site of this.current.verdicts.get(self.pop)?.sites ?? [])
       yield problem(
         'ORIGIN_CUT_OFF',

@@ -159,6 +159,7 @@ export class Edge {
         pop,
         clock,
         metrics,
+        uplink: context.uplink,
         encodings,
         clientTimeoutMs: options.clientTimeoutMs,
       }),

@@ -41,7 +41,7 @@ export class MemoryHits {
    * replica, and the request continues as a miss.
    */
   hit(requested: Admitted): PreparedResponse | undefined {
-    const { deps } = this.#context;
+    const { deps, uplink } = this.#context;
     // A front needs a lease of its own.
     if (
       requested.bypass ||
@@ -72,6 +72,11 @@ export class MemoryHits {
         ? (replica.body ?? deps.blobs.peek(replica.content))
         : encoded;
     if (!short && (!body || body.length > PIECE_BYTES)) return undefined;
+    const bytes = body?.length ?? 0;
+    const { overflow } = requested.resolved.effectiveRules.settings;
+    const isPaced = uplink.paces(bytes, overflow);
+    if (isPaced && (!uplink.hasRoom(bytes, startedAt) || (overflow && uplink.isFull(startedAt))))
+      return undefined;
     if (this.#picker.takes(requested, stored, startedAt)) return undefined;
     if (requested.request.rate?.take()) return undefined;
     let response: PreparedResponse;
@@ -83,7 +88,7 @@ export class MemoryHits {
     }
     stored.usedAt = now;
     deps.index.touch(replica);
-    const bytes = body?.length ?? 0;
+    if (isPaced) uplink.book(bytes, startedAt);
     this.#onServed(requested.client, requested, now, startedAt, {
       status: response.status,
       bytes,

@@ -8,6 +8,7 @@ import { orElse, ownReply, type Reply } from './cache/reply.ts';
 import type { Checks } from './checks/checks.ts';
 import { type ClientChannel, type Delivery, sendPrepared } from './delivery/delivery.ts';
 import { fixedReply, replyAboveRate } from './delivery/fixed-response.ts';
+import { overflowReply } from './delivery/overflow.ts';
 import type { Exchanges, OpenExchange } from './exchanges.ts';
 import type { Confirmations } from './fills/confirmations.ts';
 import { continuedReply } from './fills/continued-reply.ts';
@@ -126,6 +127,10 @@ async function completed({ misses, slices }: Parts, exchange: Exchange, chosen: 
   return reply.file ? slices.complete(exchange, reply) : reply;
 }
 
+/** Completes a reply, unless the link is full and another PoP can send it. */
+const hereOrElsewhere = (parts: Parts, exchange: Exchange, chosen: Reply): Reply | Promise<Reply> =>
+  overflowReply(parts.context, exchange, chosen) ?? completed(parts, exchange, chosen);
+
 /** Returns what to send in place of a reply whose body has failed. Throws that failure if there is nothing. */
 export async function replaced(
   { slices }: Parts,
@@ -150,7 +155,7 @@ async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
   // The reply to a request that a thread has begun to serve is chosen, whatever has happened since.
   let next = begun
     ? slices.rest(exchange, begun)
-    : await completed(parts, exchange, await choose(parts, exchange));
+    : await hereOrElsewhere(parts, exchange, await choose(parts, exchange));
   for (;;) {
     const chosen = next;
     const { reply, ended } = reports.watched(exchange, continued(parts, exchange, chosen));

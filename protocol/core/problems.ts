@@ -202,6 +202,12 @@ const KINDS = {
     meaning: 'PoPs of one region are far apart.',
     effect: 'Clients may get the farther one.',
   },
+  OVERFLOW_UNUSED: {
+    meaning:
+      'A rule has `overflow`, but this PoP does not know its bandwidth, or lacks the certificate for redirected clients.',
+    subject: 'site',
+    effect: 'A crowd may stay at a full PoP.',
+  },
   DATA_DAMAGED: {
     meaning: 'Damaged data was found on a disk in the last two minutes.',
     effect: 'Damaged responses are fetched again.',

@@ -39,6 +39,8 @@ export interface RoutingReport extends LoadReport {
   readonly closed?: readonly (readonly [pop: PopId, address: string, port: number])[];
   /** Its addresses that must leave DNS even if their port has never answered. Not in version 1. */
   readonly unproven?: readonly string[];
+  /** The sites whose redirected clients it can serve, and whether also over TLS. Not in version 1. */
+  readonly overflow?: readonly (readonly [site: SiteId, hasCertificate: boolean])[];
   /** Whether it can connect to the origins of the sites for which some PoP cannot. */
   readonly origins: readonly (readonly [site: SiteId, isReached: boolean])[];
   /** Demand that its operator has announced. */
@@ -127,13 +129,20 @@ export const ROUTING_TOPIC = gossipTopic<RoutingReport>({
       fieldsOf(LENGTHS),
       rows(v.strictTuple([popId, address, port]), REPORTED_MAX),
       rows(address, LENGTHS.listeners),
+      rows(v.strictTuple([siteId, v.boolean()]), SITES_MAX),
     ]),
     (report: RoutingReport) => [
       pack(report, LENGTHS),
       report.closed?.slice(0, REPORTED_MAX) ?? [],
       report.unproven ?? [],
+      report.overflow ?? [],
     ],
-    ([fields, closed, unproven]): RoutingReport => ({ ...unpack(fields), closed, unproven }),
+    ([fields, closed, unproven, overflow]): RoutingReport => ({
+      ...unpack(fields),
+      closed,
+      unproven,
+      overflow,
+    }),
   ),
   older: [ROUTING_TOPIC_1],
 });

@@ -1,5 +1,6 @@
 import type { Key16, PopId, RegionId, SiteId } from '../core/ids.ts';
 import type { Flow, FlowShares, Flows } from '../demand/flows.ts';
+import { isOverflowLabel, labelStartOf } from '../sites/overflow-names.ts';
 import {
   distanceTo,
   type Ranking,
@@ -82,6 +83,7 @@ export class RoutingTable {
   readonly #splits: RoutingData['splits'];
   readonly #holders: RoutingInput['holders'];
   readonly #keep: Float64Array;
+  #labelStarts: readonly string[] | undefined;
 
   private constructor(data: RoutingData, rankings: Rankings, holders: RoutingInput['holders']) {
     this.pops = data.pops;
@@ -174,6 +176,8 @@ export class RoutingTable {
     if (first < 0) return -1;
     const { addresses } = this.#pop(first);
     if (addresses[family].length > 0) return first;
+    // Another PoP's address could lead a redirected client back to the full one.
+    if (first === this.#named(row, key16)) return -1;
     let nearest = -1;
     for (const at of row.order) {
       if (this.#pop(at).addresses[family].length === 0) continue;
@@ -229,11 +233,21 @@ export class RoutingTable {
     return this.#splits.get(site)?.get(known) ?? this.#rankings.get(site, known);
   }
 
+  /** Index of the PoP that the name of a redirect stands for, as long as it is available for the site. */
+  #named({ order, available }: Row, label: Key16 | undefined): number | undefined {
+    if (label === undefined || !isOverflowLabel(label)) return undefined;
+    this.#labelStarts ??= this.pops.map(({ id }) => labelStartOf(id));
+    const at = this.#labelStarts.findIndex((start) => label.startsWith(start));
+    return order.subarray(0, available).includes(at) ? at : undefined;
+  }
+
   /** Index of the best PoP, or −1 if there is none. */
   #first(row: Row, site: SiteId, key16: Key16 | undefined, turn: number): number {
     const ofSite = row.shares ? popAt(row.shares, (turn * GOLDEN) % 1) : row.order[0];
     if (ofSite === undefined) return -1;
     if (key16 === undefined || row.available === 0) return ofSite;
+    const named = this.#named(row, key16);
+    if (named !== undefined) return named;
     const holders = this.#holders(key16);
     if (!holders || holders.length === 0) return ofSite;
     const limit = distanceTo(row, ofSite) + PREFER_HOLDER_MS;

@@ -3,6 +3,7 @@ import { BoundedMap } from '../core/bounded-map.ts';
 import type { Key16, ResourceKey, SiteId } from '../core/ids.ts';
 import { hostName, STORED_KEY_MAX } from './key.ts';
 import { key16OfHost } from './label.ts';
+import { isOverflowLabel, originalHost } from './overflow-names.ts';
 
 /** Maximum number of names, some 200 bytes each, with the default of `memory.history`. */
 const NAMES_MAX = 100_000;
@@ -52,7 +53,7 @@ export class Names {
 
 /**
  * Returns a function that maps the DNS name of a resource, `<label>.r.<zone>` (see `presage link`), to the host name in
- * its key. For an unknown resource, it returns the first host name of the site.
+ * its key. For an unknown resource, it returns the first host name of the site. It also maps the names of redirects.
  */
 export function resourceHosts(
   /** Returns the active charter. */
@@ -71,6 +72,7 @@ export function resourceHosts(
     for (const { zone, host: fallback } of zones) {
       const key16 = key16OfHost(hostName(host), zone);
       if (key16 === undefined) continue;
+      if (isOverflowLabel(key16)) return originalHost(host, now);
       const key = names.get(key16)?.key;
       return key === undefined ? fallback : key.slice(0, key.indexOf('/'));
     }

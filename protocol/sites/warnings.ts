@@ -5,6 +5,7 @@ import { OWN_HOST, originHost, origins } from '../cluster/charter/origin-setting
 import { CONDITIONS, NO_COUNTRY, type Rule, SITE_RULE } from '../cluster/charter/rule.ts';
 import { VARIABLES } from '../cluster/charter/variables.ts';
 import { networkSet, parseNetwork } from '../core/networks.ts';
+import { rulesOf } from './effective-rules.ts';
 import { checkHeader, checkHeaderName } from './header-misspellings.ts';
 import {
   checkCookie,
@@ -21,6 +22,7 @@ import {
   checkTemplate,
   type SpellingCheck,
 } from './misspellings.ts';
+import { overflowWildcard, usesOverflow } from './overflow-names.ts';
 import { matches, patternOf } from './patterns.ts';
 import { isLoop, shadowsIn } from './rule-order.ts';
 import { candidateOf } from './shadow-rules.ts';
@@ -64,7 +66,7 @@ function* checked(key: string, entries: readonly string[] = [], check: SpellingC
 }
 
 function* ofSite(site: CheckedSite): Iterable<string> {
-  for (const text of ofFields(site)) yield `site ${site.id}: ${text}`;
+  for (const text of [...ofFields(site), ...ofOverflow(site)]) yield `site ${site.id}: ${text}`;
   const hosts = new Set(site.hosts);
   const shadowsOf = shadowsIn(site.rules ?? []);
   for (const [position, rule] of (site.rules ?? []).entries()) {
@@ -96,6 +98,20 @@ function* ofFields(site: CheckedSite): Iterable<string> {
   yield urls.length > 1
     ? `origin is one URL, and not a list. Did you mean [${urls.map((url) => quoted(url.replace(/\/\/[^/]*@/, '//'))).join(', ')}]?`
     : 'origin is no base URL such as "https://origin.example.net:8443". It may have no blanks, query or credentials, which belong in `originAuth`, and its port must be below 65536.';
+}
+
+function* ofOverflow(site: CheckedSite): Iterable<string> {
+  if (!usesOverflow(site)) return;
+  const { zone, hosts, allow, certificate, certificateNames } = site;
+  if (site.private) yield 'overflow has no effect on a private site.';
+  if (allow.length === 1 && allow[0] !== '*') yield 'overflow needs a second PoP in `allow`.';
+  if (hosts.includes('*')) yield 'overflow applies only to the names that `hosts` lists, and not to "*".';
+  if (zone === undefined) yield 'overflow needs a `zone`, in which its redirects name the other PoP.';
+  else if (certificate && !certificateNames?.includes(overflowWildcard(zone)))
+    yield `overflow needs ${quoted(overflowWildcard(zone))} in \`certificateNames\` to redirect over HTTPS.`;
+  const lists = rulesOf(site).flatMap(({ cors }) => (cors ? [(cors as { origins: string[] }).origins] : []));
+  if (lists.length > 0 && !lists.flat().includes('*'))
+    yield 'overflow redirects players in browsers only if `cors.origins` has "*".';
 }
 
 const checkSiteHost: SpellingCheck = (host) => {

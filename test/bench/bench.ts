@@ -34,6 +34,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   builds: () => import('./builds/builds.ts'),
   certificates: () => import('./certificates.ts'),
   checks: () => import('./checks.ts'),
+  crowd: () => import('./crowd/crowd.ts'),
   dns: () => import('./dns.ts'),
   history: () => import('./history.ts'),
   http: () => import('./http.ts'),

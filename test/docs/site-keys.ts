@@ -62,6 +62,8 @@ const SETTING: Meanings<typeof SETTINGS> = {
     'The longest time after a fetch for which a response is served without the origin, `stale-while-revalidate` included. It makes nothing storable.',
   stripCookies:
     '`true` says that cookies do not matter for these paths, so already the first request [goes without them](origin-requests.md#requests-with-cookies). Those in `key.cookies` stay.',
+  overflow:
+    '`true` lets a PoP whose link is full [redirect segments and downloads](../guides/overload.md#a-full-link) to another PoP.',
   keepRemoved:
     'How long a file is [served after the origin has lost it](../guides/deploys.md). By default `"1d"` for scripts, style sheets and fonts with `Cache-Control: immutable`.',
   staleIfError:

@@ -11,11 +11,13 @@ import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { Part } from '../../../protocol/placement/replica-utility.ts';
 import type { Change } from '../../../protocol/purge/invalidation/writes.ts';
 import { HeldReplica } from '../../../protocol/replication/catalogue/held-replica.ts';
+import { Uplink } from '../../../protocol/routing/uplink.ts';
 import { OwnAudience } from '../../../protocol/sites/audience.ts';
 import { hostName, STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import type { Config } from '../../config/config.ts';
 import type { Memory } from '../../platform/memory.ts';
 import type { Markers } from '../../storage/markers.ts';
+import type { Admitted } from '../admission/exchange.ts';
 import type { QuotaOptions } from '../admission/quotas.ts';
 import type { CountedRequest, Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { ResolverDeps } from '../admission/resolver.ts';
@@ -47,6 +49,7 @@ const PROGRESS_MS = 300_000;
 
 /** Options, dependencies and state that all parts of the edge share. */
 export class EdgeContext {
+  readonly uplink = new Uplink();
   readonly options: EdgeOptions;
   readonly deps: EdgeDependencies;
   readonly audience: OwnAudience;
@@ -190,7 +193,7 @@ export interface ThreadWatcher {
 
 /** The part of the context that hits in memory need. Each HTTP thread has its own. */
 export interface HitContext
-  extends Pick<EdgeContext, 'options' | 'via' | 'pop' | 'equivalentUrls' | 'stored' | 'lost'> {
+  extends Pick<EdgeContext, 'options' | 'via' | 'pop' | 'uplink' | 'equivalentUrls' | 'stored' | 'lost'> {
   readonly deps: Pick<EdgeDependencies, 'clock' | 'demand' | 'site' | 'hostOf'> & {
     readonly index: Pick<ReplicaIndex, 'get' | 'validity' | 'touch'>;
     readonly blobs: Pick<Blobs, 'peek'>;
@@ -279,6 +282,8 @@ export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'd
   readonly regionOf: (address: string) => RegionId;
   /** HMAC key for the network prefixes of clients, 32 bytes; random by default. */
   readonly clientKey?: Uint8Array;
+  /** Returns the host and port under which another PoP has room for a response. */
+  overflowTo?(admitted: Admitted, bytes: number): string | undefined;
 }
 
 /** Converts the configuration to options for `Edge`. */

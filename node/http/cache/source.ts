@@ -46,6 +46,8 @@ export interface Source {
   readonly rule?: string | undefined;
   /** Set if a response to this request without its cookies was compared with the marker of the URL. */
   readonly marker?: 'matched' | 'differed' | undefined;
+  /** Set if the reply redirects to another PoP, because the link is full. */
+  readonly isOverflow?: true;
   /** Set if the reply is an error of this PoP. */
   readonly error?: ErrorCode;
 }

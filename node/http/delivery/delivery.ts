@@ -4,6 +4,8 @@ import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { Extent, type Piece } from '../../../protocol/core/ports/extents.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import { PART_BYTES_MIN, type Uplink } from '../../../protocol/routing/uplink.ts';
 import type { PendingLease } from '../cache/lease-issuer.ts';
 import type { Reply, Sent } from '../cache/reply.ts';
 import { headText } from '../messages/head-text.ts';
@@ -38,6 +40,7 @@ export interface DeliveryDeps extends PopNames {
   readonly clock: Clock;
   readonly metrics: Metrics;
   readonly encodings: Encodings;
+  readonly uplink: Uplink;
   /** Maximum time for a client to read one piece of a body, real ms. */
   readonly clientTimeoutMs: number;
 }
@@ -87,7 +90,8 @@ export class Delivery {
     { message, response }: ClientChannel,
     to: Recipient & { readonly signIn?: SignIn | undefined } = {},
   ): Promise<Sent | Unsent> {
-    const { clock, clientTimeoutMs } = this.#deps;
+    const { clock, uplink, clientTimeoutMs } = this.#deps;
+    const mayOverflow = to.resolved?.effectiveRules.settings.overflow;
     const skipped = response.begun?.sentBytes ?? 0;
     const reply = withErrorPage(
       this.#shaped(skipped > 0 ? skipping(chosen, skipped) : chosen, to),
@@ -113,12 +117,14 @@ export class Delivery {
       const omitsBody = !body.isPassed && (message.method === 'HEAD' || bodiless(status));
       if (tunnel) switchProtocols(message.socket, head(), tunnel, clientTimeoutMs);
       else if (omitsBody) response.writeHead(status, head()).end();
+      else if (uplink.paces(body.size ?? 0, mayOverflow))
+        return this.#sendPieces(reply, response, head, sent, mayOverflow);
       else if (body.whole && body.whole.length <= WHOLE_MAX) {
         response.writeHead(status, head()).end(body.whole);
         sent.bytes = body.whole.length;
       } else {
         const extent = body.extent?.();
-        if (!extent) return this.#sendPieces(reply, response, head, sent);
+        if (!extent) return this.#sendPieces(reply, response, head, sent, mayOverflow);
         response.writeHead(status, head());
         return await this.#sendExtent(extent, response, sent);
       }
@@ -144,8 +150,9 @@ export class Delivery {
     response: HttpResponse,
     head: () => string[],
     sent: Sending,
+    mayOverflow: boolean | undefined,
   ): Promise<Sent | Unsent> {
-    const { clientTimeoutMs } = this.#deps;
+    const { clock, uplink, clientTimeoutMs } = this.#deps;
     const { status, body } = reply;
     let pieces: AsyncIterator<Piece> | undefined;
     try {
@@ -158,14 +165,22 @@ export class Delivery {
       let next = first ?? (await pieces.next());
       while (!next.done && !response.destroyed) {
         const piece = next.value;
-        if (piece instanceof Extent) {
-          const { bytes, failure } = await writeExtent(response, piece, clientTimeoutMs);
-          sent.bytes += bytes;
-          if (failure) throw failure;
-          if (bytes < piece.length) response.destroy();
-        } else {
-          sent.bytes += piece.length;
-          if (!response.write(piece)) await drained(response, clientTimeoutMs);
+        // The short pieces of a body without a length may be events, which must not wait.
+        const size = body.size ?? (piece.length < PART_BYTES_MIN ? 0 : sent.bytes);
+        const isPaced = uplink.paces(size, mayOverflow);
+        for (const part of isPaced ? partsOf(piece, uplink.partBytes) : [piece]) {
+          const waitMs = isPaced ? uplink.book(part.length, clock.monotonic()) : 0;
+          if (waitMs > 0) await sleep(clock, waitMs);
+          if (response.destroyed) break;
+          if (part instanceof Extent) {
+            const { bytes, failure } = await writeExtent(response, part, clientTimeoutMs);
+            sent.bytes += bytes;
+            if (failure) throw failure;
+            if (bytes < part.length) response.destroy();
+          } else {
+            sent.bytes += part.length;
+            if (!response.write(part)) await drained(response, clientTimeoutMs);
+          }
         }
         // Reading on could fetch another slice.
         if (!response.destroyed) next = await pieces.next();
@@ -213,6 +228,10 @@ export class Delivery {
     channel.response.destroy();
     return undefined;
   }
+}
+
+function* partsOf(piece: Piece, bytes: number): Generator<Piece> {
+  for (let at = 0; at < piece.length; at += bytes) yield piece.subarray(at, at + bytes);
 }
 
 /** Leaves out the first bytes of what is read from a reply. */

@@ -6,7 +6,7 @@ import type { Reply } from '../cache/reply.ts';
 import type { Source } from '../cache/source.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 
-/** Headers that would make an error of this PoP last in a cache, or unreadable. */
+/** Headers that would make an error or overflow redirect of this PoP last in a cache, or unreadable. */
 const NOT_FOR_ERRORS =
   /(?:cache|surrogate|edge)-control$|^(?:(?:x-accel-)?expires|pragma|etag|last-modified|content-(?:type|encoding|disposition))$/;
 
@@ -44,7 +44,7 @@ export function changesFor(
 ): Settings['responseHeaders'] {
   const all = responseHeadersFor(reply, effectiveRules);
   const responseHeaders =
-    all && reply.source.error
+    all && (reply.source.error || reply.source.isOverflow)
       ? Object.fromEntries(Object.entries(all).filter(([name]) => !NOT_FOR_ERRORS.test(name)))
       : all;
   return (

@@ -26,13 +26,16 @@ export const quotaTables = (threads: number): QuotaTables => ({
   rates: rateTable(randomInt(2 ** 32)),
 });
 
+/** Returns how far the system's monotonic clock is ahead of that of a thread, which shows `now`, ms. */
+export const clockOffsetMs = (now: number): number => Number(process.hrtime.bigint()) / 1e6 - now;
+
 /** Returns the tables as one thread uses them. `now` is the time of its own monotonic clock, ms. */
 export function sharedQuotas(
   { requests, fullAt, rates }: QuotaTables,
   thread: number,
   now: number,
 ): SharedQuotas {
-  const offsetMs = Number(process.hrtime.bigint()) / 1e6 - now;
+  const offsetMs = clockOffsetMs(now);
   return {
     requests: countsOf(requests, thread),
     rates: { table: rates, offsetMs },

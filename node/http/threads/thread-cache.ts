@@ -4,6 +4,7 @@ import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
 import { tagOf } from '../../../protocol/core/ports/entries.ts';
 import type { Replica, Validity } from '../../../protocol/core/replica.ts';
+import { originalHost } from '../../../protocol/sites/overflow-names.ts';
 import type { Resolved } from '../admission/request.ts';
 import { Lookup, type Selected } from '../cache/lookup.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
@@ -97,6 +98,11 @@ export class ThreadCache {
   siteOf(hostName: string): Site | undefined {
     const named = this.#sitesByName.get(hostName);
     return named && this.#changes.isCurrent(named.snapshot) ? named.site : undefined;
+  }
+
+  /** Returns the host that the name of a redirect stands for, if this thread knows its site. */
+  hostOf(host: string): string | undefined {
+    return originalHost(host, this.#sitesById.values());
   }
 
   get(key16: Key16): readonly Kept[] {

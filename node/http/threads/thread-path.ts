@@ -9,6 +9,7 @@ import type { HitContext } from '../cache/context.ts';
 import type { Picker } from '../checks/picker.ts';
 import { type ClientChannel, Handover, sendPrepared } from '../delivery/delivery.ts';
 import type { Encodings } from '../delivery/encodings.ts';
+import { overflowingBytes } from '../delivery/overflow.ts';
 import type { OpenExchange } from '../exchanges.ts';
 import { hasBody } from '../messages/messages.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
@@ -112,6 +113,8 @@ async function serveHit(
     encodings.get(stored.replica, 'identity')?.length === 0
   )
     return relay.forward(message, response);
+  // Only the main thread knows which PoP has room.
+  if (overflowingBytes(context, exchange, reply) > 0) return relay.forward(message, response);
   relay.countUnsent(exchange, Math.min(PIECE_BYTES, reply.body.whole?.length ?? 0));
   const release =
     stored.file && isLongRead(exchange.request, stored.file) ? relay.retain(stored.file.key) : undefined;

@@ -12,7 +12,7 @@ import { connectionTable, countsOf, totalsOf } from './connection-counts.ts';
 import { PassedUrls, passedMemory } from './passed-urls.ts';
 import { Publisher } from './publisher.ts';
 import { declareRelayLimits } from './relay.ts';
-import { quotaTables, sharedQuotas } from './shared-quotas.ts';
+import { clockOffsetMs, quotaTables, sharedQuotas } from './shared-quotas.ts';
 import { ThreadSupervisor } from './supervisor.ts';
 import type { WorkerSettings } from './worker.ts';
 
@@ -70,6 +70,7 @@ export class HttpThreads implements ListenerGroup {
       passed: passedMemory(),
       connections: connectionTable(threads),
       quotas,
+      uplink: { memory: edge.context.uplink.memory, offsetMs: clockOffsetMs(deps.clock.monotonic()) },
       clientKey: edge.clients.key,
       store,
       origin: deps.origin.share?.(countsOf(quotas.fetches, threads)),

@@ -6,6 +6,7 @@ import type { TailOrder } from '../../../protocol/admin/monitoring/tails.ts';
 import type { Key16, PopId, RegionId } from '../../../protocol/core/ids.ts';
 import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
 import { COUNTED_PER_SECOND, Sampler } from '../../../protocol/demand/sampler.ts';
+import { Uplink } from '../../../protocol/routing/uplink.ts';
 import { systemClock as clock, demandClock } from '../../platform/clock.ts';
 import { collectGarbage } from '../../platform/garbage.ts';
 import { clientCountries } from '../../platform/geoip.ts';
@@ -38,7 +39,7 @@ import { PassedUrls } from './passed-urls.ts';
 import { Passes } from './passes.ts';
 import { Relay, type RelayOptions } from './relay.ts';
 import { RequestLog, type RequestLogRow, type SliceLogRow } from './request-log.ts';
-import { type QuotaTables, sharedQuotas } from './shared-quotas.ts';
+import { clockOffsetMs, type QuotaTables, sharedQuotas } from './shared-quotas.ts';
 import { StoredHits } from './stored-hits.ts';
 import { CopyLookup, type Kept, ThreadCache } from './thread-cache.ts';
 import { handleInThread, type ThreadParts } from './thread-path.ts';
@@ -66,6 +67,8 @@ export interface WorkerSettings extends Pick<HitContext, 'options' | 'via' | 'po
   readonly passed: Uint32Array;
   readonly connections: ConnectionTable;
   readonly quotas: QuotaTables;
+  /** The state of `Uplink`, and the `clockOffsetMs` of the main thread. */
+  readonly uplink: { readonly memory: SharedArrayBuffer; readonly offsetMs: number };
   /** See `Clients.key`. */
   readonly clientKey: Uint8Array;
   /** Absent if threads cannot read the store. */
@@ -142,6 +145,7 @@ export class HttpWorker {
       pop,
       clock,
       metrics,
+      uplink: context.uplink,
       encodings,
       clientTimeoutMs: options.clientTimeoutMs,
     });
@@ -247,7 +251,7 @@ export class HttpWorker {
 
 /** Presents the thread's cache as the store of an edge, so that hits follow the same rules as in the main thread. */
 function hitContext(
-  { options, via, pop, demand, hasLeaseIssuer }: WorkerSettings,
+  { options, via, pop, demand, uplink, hasLeaseIssuer }: WorkerSettings,
   copies: ThreadCache,
   view: StoreView | undefined,
 ): HitContext {
@@ -255,6 +259,7 @@ function hitContext(
     options,
     via,
     pop,
+    uplink: new Uplink(uplink.memory, clockOffsetMs(clock.monotonic()) - uplink.offsetMs),
     equivalentUrls: new EquivalentUrls(),
     stored(replica, site = {}) {
       const kept = replica as Kept;
@@ -267,6 +272,7 @@ function hitContext(
       demand: demandClock(clock, demand),
       leaseIssuer: hasLeaseIssuer,
       site: (hostName) => copies.siteOf(hostName),
+      hostOf: (host) => copies.hostOf(host),
       blobs: { peek: (content) => view?.memory.get(content) },
       index: {
         get: (key16) => copies.get(key16),

@@ -59,6 +59,17 @@ export class Certificates {
   }
 }
 
+const expiries = new WeakMap<KeyPair, number>();
+
+/** Whether the certificate that is served for exactly this name is unexpired. `now` is real Unix ms. */
+export function hasCertificate(tls: EdgeTls | undefined, name: string, now: number): boolean {
+  const pair = tls?.names?.includes(name) ? tls : tls?.others?.find(({ names }) => names?.includes(name));
+  if (!pair) return false;
+  const expiresAt = expiries.get(pair) ?? Date.parse(new X509Certificate(pair.certificate).validTo);
+  expiries.set(pair, expiresAt);
+  return now < expiresAt;
+}
+
 /** Adds automatic certificates to those from files. A file takes precedence for its names, also as a wildcard. */
 export function withAutomatic(
   files: EdgeTls | undefined,

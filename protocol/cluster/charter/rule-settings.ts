@@ -240,6 +240,7 @@ export const SETTINGS = {
   body: setting(page, { isPerRequest: true, belongsTo: 'respond' }),
   errorPages: setting(errorPages, { isTable: true }),
   cors: setting(cors),
+  overflow: setting(v.boolean()),
 };
 
 export type SettingName = keyof typeof SETTINGS;

@@ -136,6 +136,10 @@ export const METRICS = {
   ),
   edge_refused_total: counter('Client requests answered with an error of the PoP, by error code.', 'code'),
   edge_cut_total: counter('Responses that broke off before the end of the body, by error code.', 'code'),
+  edge_overflow_total: counter(
+    'Requests under `overflow` that met a full link: `redirected`, or `kept` because no PoP could take them.',
+    'outcome',
+  ),
   edge_compressed_total: counter(
     'Bodies that were compressed: stored ones once for all clients, arriving ones for each client.',
     'coding',

@@ -29,6 +29,7 @@ const routing: RoutingReport = {
   probed: [[pop, address, false]],
   closed: [[pop, address, 80]],
   unproven: [address],
+  overflow: [[site, true]],
   origins: [[site, false]],
   leaving: [pop],
   warmFor: [pop],

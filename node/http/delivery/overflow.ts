@@ -1,0 +1,86 @@
+import { PART_BYTES_MIN } from '../../../protocol/routing/uplink.ts';
+import { hostName } from '../../../protocol/sites/key.ts';
+import type { Admitted } from '../admission/exchange.ts';
+import { type EdgeRequest, isPrivate } from '../admission/request.ts';
+import type { EdgeContext, HitContext } from '../cache/context.ts';
+import { ownReply, type Reply } from '../cache/reply.ts';
+import { headerOf } from '../messages/messages.ts';
+import { firstOf, withChanges } from '../semantics/fields.ts';
+import { FACTS } from '../semantics/variants.ts';
+import { narrowed } from './narrowing.ts';
+import { changesFor, withCors } from './ruled-fields.ts';
+
+// DNS cannot move a viewer who has a connection. So under a rule with `overflow`, a PoP whose link is full answers with a
+// redirect to another PoP. This file decides which requests would get the same response there. It does so once the reply
+// is known, so nothing depends on a guess about the URL.
+//
+// `routing/uplink.ts` tells when the link is full, and `routing/overflow.ts` chooses the PoP.
+
+/** Documents whose links are relative to their URL. A player that got its playlist elsewhere would never come back. */
+const LINKING_TYPE = /^[^;]*(?:html|[/+]xml|json|css|script|mpegurl)\s*(?:;|$)/i;
+const PLAYLIST = /^[^?]*\.(?:m3u8?|mpd)(?:$|\?)/i;
+/** Conditions on headers that a client changes or omits for another host. */
+const CHANGING_HEADER = /^!?(?:cookie|host|origin|referer|sec-fetch)/i;
+
+/** Returns the bytes that a redirect would take off the link, or 0 if the reply is to be sent here. */
+export function overflowingBytes(
+  { uplink, deps, pop }: HitContext,
+  admitted: Admitted,
+  reply: Reply,
+): number {
+  const { request, resolved } = admitted;
+  if (!resolved.effectiveRules.settings.overflow || !uplink.isFull(deps.clock.monotonic())) return 0;
+  const { status, source, body, file } = reply;
+  // A request that has reached the origin must not do so again from another PoP.
+  const isShared = source.isReusable && (source.kind === 'hit' || source.isCollapsed);
+  if (!isShared || (status !== 200 && !file) || !mayMove(admitted)) return 0;
+  const changes = changesFor(reply, resolved, request, pop) ?? {};
+  const fields = withCors(withChanges(reply.fields, changes), resolved, request);
+  if (PLAYLIST.test(resolved.path) || LINKING_TYPE.test(firstOf(fields, 'content-type') ?? '')) return 0;
+  if (!canFollow(request, firstOf(fields, 'access-control-allow-origin') === '*')) return 0;
+  const whole = { ...reply, status: 200, body: { size: (file ?? body).size, read: body.read } };
+  const { size = 0 } = narrowed(whole, request, deps.clock.now()).body;
+  return size > PART_BYTES_MIN ? size : 0;
+}
+
+/** Returns the redirect that replaces a reply, if there is one. */
+export function overflowReply(context: EdgeContext, admitted: Admitted, reply: Reply): Reply | undefined {
+  const bytes = overflowingBytes(context, admitted, reply);
+  const authority = bytes > 0 && context.deps.overflowTo?.(admitted, bytes);
+  if (!authority) return undefined;
+  const { secure, target } = admitted.request;
+  const fields = [
+    ['location', `${secure ? 'https' : 'http'}://${authority}${target}`],
+    ['cache-control', 'no-store'],
+    ['access-control-allow-origin', '*'],
+  ] as const;
+  return ownReply({ status: 307, fields }, { kind: 'none', isOverflow: true });
+}
+
+/** Whether a request loses nothing that matters on its way to another host. */
+function mayMove({ request, resolved }: Admitted): boolean {
+  const { site, name, signed, effectiveRules } = resolved;
+  const { stripCookies, key } = effectiveRules.settings;
+  // A request that was redirected has none of the site's hosts, so nothing can loop.
+  if (hostName(request.host).toLowerCase() !== name || !site.hosts.includes(name)) return false;
+  if (request.method !== 'GET' || request.isFromFront || signed || isPrivate(resolved)) return false;
+  if (headerOf(request.head, 'authorization') !== undefined || request.lines(FACTS.unknown).length > 0)
+    return false;
+  if (request.cookies.length > 0 && (!stripCookies || key?.cookies?.length)) return false;
+  return !effectiveRules.responders.some(
+    ({ written }) => written.cookie || written.header?.some((one) => CHANGING_HEADER.test(one)),
+  );
+}
+
+/**
+ * Whether the client can use a response from another host. A script in a browser needs CORS for all origins, because it
+ * sends `Origin: null` after the redirect. An element without CORS, such as a video, refuses ranges from two hosts.
+ */
+function canFollow({ head, range }: EdgeRequest, allowsAllOrigins: boolean): boolean {
+  const has = (name: string): boolean => headerOf(head, name) !== undefined;
+  if (!has('origin') && !headerOf(head, 'user-agent')?.startsWith('Mozilla/')) return true;
+  // Browsers state the mode only over TLS.
+  const mode = headerOf(head, 'sec-fetch-mode') ?? (has('origin') || !range ? 'cors' : 'no-cors');
+  // These headers of players would need a preflight.
+  return mode === 'navigate' || (mode === 'cors' && allowsAllOrigins && !has('cmcd-session'));
+}
