@@ -1,4 +1,4 @@
-import { createRenewer } from '../certificates/renewer.ts';
+import { createRenewer } from '../services/certificates/renewer.ts';
 import type { PopParts } from './parts.ts';
 
 /** Connects the renewer of certificates to the other parts of its PoP. */

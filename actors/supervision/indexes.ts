@@ -1,4 +1,4 @@
-import { createWatcher } from '../indexes/watcher.ts';
+import { createWatcher } from '../services/indexes/watcher.ts';
 import type { PopParts } from './parts.ts';
 
 /** Connects the watcher of indexes to the other parts of its PoP. */

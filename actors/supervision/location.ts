@@ -1,5 +1,5 @@
 import type { World } from '../../protocol/core/ports/world.ts';
-import { createDivider } from '../placement/divider.ts';
+import { createDivider } from '../replication/location-sharder.ts';
 import type { PopParts } from './parts.ts';
 
 /** Round trip above which a PoP cannot be in this place, whatever it says, ms. Busy neighbors stay below it. */

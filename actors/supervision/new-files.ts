@@ -4,7 +4,7 @@ import { sliceOf } from '../../protocol/core/slices.ts';
 import { familyOf, type Listing } from '../../protocol/demand/publication.ts';
 import type { NewFile } from '../../protocol/placement/families.ts';
 import { STORED_KEY_MAX } from '../../protocol/sites/key.ts';
-import { createNewFiles } from '../placement/new-files.ts';
+import { createNewFiles } from '../forecasts/new-files.ts';
 import type { PopParts } from './parts.ts';
 import type { ActorReferences } from './references.ts';
 import { learnName } from './replication.ts';

@@ -23,18 +23,18 @@ import type { TextRecords } from '../../protocol/routing/text-record.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
-import type { RenewerDeps } from '../certificates/renewer.ts';
-import type { ObservationBuffer } from '../demand/observer.ts';
-import type { WatcherPort } from '../indexes/watcher.ts';
-import type { OwnAnnouncement } from '../placement/announcer.ts';
-import type { StoredListing } from '../placement/new-files.ts';
-import type { OriginReply, WarmingSources } from '../placement/warming.ts';
-import type { PreloadsDeps } from '../preload/parts.ts';
-import type { PopAddresses } from '../routing/members.ts';
-import type { Routing, RoutingPort } from '../routing/router.ts';
-import type { NoticeStore } from '../storage/notice-store.ts';
-import type { PurgeArchive } from '../storage/purge-archive.ts';
-import type { ReplicaStore } from '../storage/replicas.ts';
+import type { OwnAnnouncement } from '../forecasts/announcer.ts';
+import type { StoredListing } from '../forecasts/new-files.ts';
+import type { NoticeStore } from '../invalidation/notice-store.ts';
+import type { PurgeArchive } from '../invalidation/purge-archive.ts';
+import type { OriginReply, WarmingSources } from '../replication/warming/warming.ts';
+import type { RenewerDeps } from '../services/certificates/renewer.ts';
+import type { WatcherPort } from '../services/indexes/watcher.ts';
+import type { PreloadsDeps } from '../services/preload/parts.ts';
+import type { ReplicaStore } from '../services/storage/replicas.ts';
+import type { PopAddresses } from '../steering/members.ts';
+import type { Routing, RoutingPort } from '../steering/router.ts';
+import type { ObservationBuffer } from '../summaries/observer.ts';
 
 /** The parts of a PoP that exist before its actors start. */
 export interface PopParts {

@@ -1,5 +1,5 @@
 import type { World } from '../../protocol/core/ports/world.ts';
-import { createPreloads } from '../preload/preloads.ts';
+import { createPreloads } from '../services/preload/preloads.ts';
 import type { PopParts } from './parts.ts';
 import type { ActorReferences } from './references.ts';
 

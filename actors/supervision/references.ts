@@ -1,19 +1,19 @@
-import type { CertificatesMessage } from '../certificates/renewer.ts';
-import type { ConsensusActorMessage } from '../demand/consensus.ts';
-import type { ForecasterMessage } from '../demand/forecaster.ts';
-import type { SentinelMessage } from '../demand/sentinel.ts';
-import type { WatcherMessage } from '../indexes/watcher.ts';
+import type { ConsensusActorMessage } from '../consensus/consensus.ts';
+import type { AnnouncerMessage } from '../forecasts/announcer.ts';
+import type { ForecasterMessage } from '../forecasts/forecaster.ts';
+import type { NewFilesMessage } from '../forecasts/new-files.ts';
+import type { TrackerMessage } from '../forecasts/sequence-predictor.ts';
+import type { NoticesMessage } from '../invalidation/notices.ts';
 import type { ActorSystem } from '../kernel/system.ts';
-import type { AnnouncerMessage } from '../placement/announcer.ts';
-import type { DividerMessage } from '../placement/divider.ts';
-import type { NewFilesMessage } from '../placement/new-files.ts';
-import type { ReplicatorMessage } from '../placement/replicator.ts';
-import type { TrackerMessage } from '../placement/tracker.ts';
-import type { WarmerMessage } from '../placement/warmer.ts';
-import type { PreloadsMessage } from '../preload/preloads.ts';
-import type { RouterMessage } from '../routing/router.ts';
-import type { CatalogueMessage } from '../storage/catalogue.ts';
-import type { NoticesMessage } from '../storage/notices.ts';
+import type { CatalogueMessage } from '../replication/catalogue.ts';
+import type { DividerMessage } from '../replication/location-sharder.ts';
+import type { ReplicatorMessage } from '../replication/replicator.ts';
+import type { WarmerMessage } from '../replication/warming/warmer.ts';
+import type { CertificatesMessage } from '../services/certificates/renewer.ts';
+import type { WatcherMessage } from '../services/indexes/watcher.ts';
+import type { PreloadsMessage } from '../services/preload/preloads.ts';
+import type { RouterMessage } from '../steering/router.ts';
+import type { SentinelMessage } from '../summaries/burst-reporter.ts';
 
 /** Commands: the sender learns that the mailbox is full. */
 const commands = (capacity: number) => ({ capacity, overflow: 'refuse' }) as const;

@@ -12,10 +12,10 @@ import { isCanonicalKey } from '../../protocol/sites/key.ts';
 import { keyingOf } from '../../protocol/sites/keying.ts';
 import type { Name } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
-import { NameCalls } from '../placement/name-calls.ts';
-import { findName } from '../placement/name-finder.ts';
-import { sourceOf } from '../placement/replication-queue.ts';
-import type { ReplicatorDeps } from '../placement/replicator.ts';
+import { sourceOf } from '../replication/replication-queue.ts';
+import type { ReplicatorDeps } from '../replication/replicator.ts';
+import { NameCalls } from '../services/names/name-calls.ts';
+import { findName } from '../services/names/name-finder.ts';
 import type { PopParts, ReplicationOptions } from './parts.ts';
 import type { ActorReferences } from './references.ts';
 

@@ -1,7 +1,7 @@
 import type { PopId } from '../../protocol/core/ids.ts';
 import { SEQUENCE_PROTOCOL } from '../../protocol/placement/sequences/messages.ts';
+import { createTracker, type TrackerMessage } from '../forecasts/sequence-predictor.ts';
 import type { CreateBehavior } from '../kernel/actor.ts';
-import { createTracker, type TrackerMessage } from '../placement/tracker.ts';
 import type { PopParts } from './parts.ts';
 import type { ActorReferences } from './references.ts';
 import { learnName } from './replication.ts';

@@ -1,10 +1,10 @@
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import type { IsAllowed } from '../../protocol/replication/catalogue/exchange.ts';
+import { createNotices } from '../invalidation/notices.ts';
 import type { Supervisor } from '../kernel/supervisor.ts';
 import type { ActorSystem } from '../kernel/system.ts';
-import { createCatalogue } from '../storage/catalogue.ts';
-import { createNotices } from '../storage/notices.ts';
+import { createCatalogue } from '../replication/catalogue.ts';
 import { INTENSITY } from './intensity.ts';
 import type { PopParts } from './parts.ts';
 import type { ActorReferences } from './references.ts';

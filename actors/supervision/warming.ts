@@ -1,5 +1,5 @@
 import type { World } from '../../protocol/core/ports/world.ts';
-import { createWarmer } from '../placement/warmer.ts';
+import { createWarmer } from '../replication/warming/warmer.ts';
 import type { PopParts } from './parts.ts';
 import type { ActorReferences } from './references.ts';
 

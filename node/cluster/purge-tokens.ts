@@ -1,5 +1,5 @@
 import { createHash, randomBytes } from 'node:crypto';
-import type { TokenStore } from '../../actors/storage/token-exchange.ts';
+import type { TokenStore } from '../../actors/invalidation/token-exchange.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import {

@@ -1,6 +1,6 @@
-import type { Authority } from '../../actors/certificates/authority.ts';
-import { Holdings } from '../../actors/certificates/holdings.ts';
-import type { CertificateState } from '../../actors/certificates/renewer.ts';
+import type { Authority } from '../../actors/services/certificates/authority.ts';
+import { Holdings } from '../../actors/services/certificates/holdings.ts';
+import type { CertificateState } from '../../actors/services/certificates/renewer.ts';
 import type { Certifying } from '../../actors/supervision/parts.ts';
 import type { ActorReferences } from '../../actors/supervision/references.ts';
 import type { PopId } from '../../protocol/core/ids.ts';

@@ -1,4 +1,4 @@
-import { META } from '../../actors/storage/meta.ts';
+import { META } from '../../actors/services/storage/meta.ts';
 import type { Database, Table } from '../../protocol/core/ports/database.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 

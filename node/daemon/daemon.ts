@@ -1,5 +1,5 @@
 import { randomInt } from 'node:crypto';
-import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
+import type { ForecasterStatus } from '../../actors/forecasts/forecaster.ts';
 import { startPlanner } from '../../forecasting/planner/thread.ts';
 import type { Series } from '../../forecasting/series/series.ts';
 import { NetworkTrainer } from '../../forecasting/training/trainer.ts';

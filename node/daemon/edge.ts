@@ -1,4 +1,4 @@
-import type { WritePurger } from '../../actors/storage/write-purger.ts';
+import type { WritePurger } from '../../actors/invalidation/write-purger.ts';
 import type { Actors } from '../../actors/supervision/actors.ts';
 import { shareWithoutLifetime } from '../../protocol/admin/advice/advice.ts';
 import type { SiteRecord } from '../../protocol/admin/advice/ledger.ts';

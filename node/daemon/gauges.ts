@@ -1,9 +1,9 @@
 import { X509Certificate } from 'node:crypto';
 import { statfs } from 'node:fs/promises';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { Holdings } from '../../actors/certificates/holdings.ts';
-import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
-import type { ReplicatorStatus } from '../../actors/placement/replicator.ts';
+import type { ForecasterStatus } from '../../actors/forecasts/forecaster.ts';
+import type { ReplicatorStatus } from '../../actors/replication/replicator.ts';
+import type { Holdings } from '../../actors/services/certificates/holdings.ts';
 import type { AccuracyRow } from '../../forecasting/demand/accuracy.ts';
 import { mainOriginsOf } from '../../protocol/sites/origins.ts';
 import type { SiteFailures } from '../admin/monitor/site-failures.ts';

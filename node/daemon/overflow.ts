@@ -1,4 +1,4 @@
-import type { Routing } from '../../actors/routing/router.ts';
+import type { Routing } from '../../actors/steering/router.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import type { Profile } from '../../protocol/cluster/membership/profile.ts';
 import type { PopId, SiteId } from '../../protocol/core/ids.ts';

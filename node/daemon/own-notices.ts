@@ -1,4 +1,4 @@
-import type { ClientHold } from '../../actors/placement/join-warming.ts';
+import type { ClientHold } from '../../actors/replication/warming/join-warming.ts';
 import type { Actors } from '../../actors/supervision/actors.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { World } from '../../protocol/core/ports/world.ts';

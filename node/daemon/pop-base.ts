@@ -1,4 +1,4 @@
-import type { ObservationBuffer } from '../../actors/demand/observer.ts';
+import type { ObservationBuffer } from '../../actors/summaries/observer.ts';
 import type { WaitLedger } from '../../protocol/admin/advice/ledger.ts';
 import type { Geography } from '../../protocol/cluster/charter/geography.ts';
 import type { PopId } from '../../protocol/core/ids.ts';

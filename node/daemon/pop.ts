@@ -1,11 +1,11 @@
 import { isIPv4, isIPv6 } from 'node:net';
-import type { Authority } from '../../actors/certificates/authority.ts';
-import { ObservationBuffer } from '../../actors/demand/observer.ts';
-import { VoteGuard } from '../../actors/demand/vote-guard.ts';
+import { VoteGuard } from '../../actors/consensus/vote-guard.ts';
+import { PurgeQueue } from '../../actors/invalidation/purge-queue.ts';
+import { WritePurger } from '../../actors/invalidation/write-purger.ts';
 import { ActorSystem } from '../../actors/kernel/system.ts';
-import type { PopAddresses } from '../../actors/routing/members.ts';
-import { PurgeQueue } from '../../actors/storage/purge-queue.ts';
-import { WritePurger } from '../../actors/storage/write-purger.ts';
+import type { Authority } from '../../actors/services/certificates/authority.ts';
+import type { PopAddresses } from '../../actors/steering/members.ts';
+import { ObservationBuffer } from '../../actors/summaries/observer.ts';
 import { type Actors, startActors } from '../../actors/supervision/actors.ts';
 import type {
   Planning,

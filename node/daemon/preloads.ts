@@ -1,4 +1,4 @@
-import { PreloadTables } from '../../actors/preload/tables.ts';
+import { PreloadTables } from '../../actors/services/preload/tables.ts';
 import type { Releasing } from '../../actors/supervision/parts.ts';
 import type { ActorReferences } from '../../actors/supervision/references.ts';
 import { sleep } from '../../protocol/core/ports/waiting.ts';

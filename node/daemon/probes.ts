@@ -1,7 +1,7 @@
 import { request as requestHttp } from 'node:http';
 import { request as requestHttps } from 'node:https';
 import { connect } from 'node:net';
-import type { PortProbe, ProbeOutcome, Probes } from '../../actors/routing/prober.ts';
+import type { PortProbe, ProbeOutcome, Probes } from '../../actors/steering/prober.ts';
 import { mainOriginsOf, routesOf } from '../../protocol/sites/origins.ts';
 import { HEALTH_PATH } from '../http/admission/probes.ts';
 import { OriginDialer } from '../http/origins/dialer.ts';

@@ -1,4 +1,4 @@
-import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
+import type { ForecasterStatus } from '../../actors/forecasts/forecaster.ts';
 import { whyLittleIsStored } from '../../protocol/admin/advice/advice.ts';
 import { REASONS } from '../../protocol/admin/advice/reasons.ts';
 import { quorumOf } from '../../protocol/consensus/agreement/quorum.ts';

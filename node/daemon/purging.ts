@@ -1,4 +1,4 @@
-import { PurgeLog } from '../../actors/storage/purge-log.ts';
+import { PurgeLog } from '../../actors/invalidation/purge-log.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { type LoggedPurge, PURGE_LOG_PROTOCOL } from '../../protocol/purge/invalidation/purge-log.ts';
 import { PurgeApi } from '../admin/purge-api/api.ts';

@@ -1,8 +1,8 @@
 import { isIP, isIPv4 } from 'node:net';
 import ipaddr from 'ipaddr.js';
-import { addressesOf, type PopAddresses } from '../../actors/routing/members.ts';
-import { certifiedPorts, type Probes } from '../../actors/routing/prober.ts';
-import { noRouting, type Routing, type RoutingPort } from '../../actors/routing/router.ts';
+import { addressesOf, type PopAddresses } from '../../actors/steering/members.ts';
+import { certifiedPorts, type Probes } from '../../actors/steering/prober.ts';
+import { noRouting, type Routing, type RoutingPort } from '../../actors/steering/router.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import type { Geography } from '../../protocol/cluster/charter/geography.ts';
 import { kilometers, roundTripsFrom } from '../../protocol/cluster/charter/positions.ts';

@@ -2,7 +2,7 @@ import {
   createTokenExchange,
   TOKEN_CALL_MS,
   type TokenExchangeMessage,
-} from '../../actors/storage/token-exchange.ts';
+} from '../../actors/invalidation/token-exchange.ts';
 import { INTENSITY } from '../../actors/supervision/intensity.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { World } from '../../protocol/core/ports/world.ts';

@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
-import { IndexFailures } from '../../actors/indexes/failures.ts';
-import { IndexVersions } from '../../actors/indexes/versions.ts';
-import type { WatcherPort } from '../../actors/indexes/watcher.ts';
+import { IndexFailures } from '../../actors/services/indexes/failures.ts';
+import { IndexVersions } from '../../actors/services/indexes/versions.ts';
+import type { WatcherPort } from '../../actors/services/indexes/watcher.ts';
 import type { Actors } from '../../actors/supervision/actors.ts';
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import { PresageError } from '../../protocol/core/errors.ts';

@@ -1,9 +1,9 @@
 import { join } from 'node:path';
-import { META } from '../../actors/storage/meta.ts';
-import { MissedWrites } from '../../actors/storage/missed-writes.ts';
-import type { PurgeArchive } from '../../actors/storage/purge-archive.ts';
-import type { ReplicaStore } from '../../actors/storage/replicas.ts';
-import { ofRecords } from '../../actors/storage/tables.ts';
+import { MissedWrites } from '../../actors/invalidation/missed-writes.ts';
+import type { PurgeArchive } from '../../actors/invalidation/purge-archive.ts';
+import { META } from '../../actors/services/storage/meta.ts';
+import type { ReplicaStore } from '../../actors/services/storage/replicas.ts';
+import { ofRecords } from '../../actors/services/storage/tables.ts';
 import type { Database } from '../../protocol/core/ports/database.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';

@@ -1,4 +1,4 @@
-import { FAILED_CHECK, FAILED_DOWNLOAD, packFailure } from '../../actors/indexes/failures.ts';
+import { FAILED_CHECK, FAILED_DOWNLOAD, packFailure } from '../../actors/services/indexes/failures.ts';
 import { INDEX_VERSION, packVersion, packWatch, WATCH } from '../../protocol/demand/watch.ts';
 import { recordTable } from './record-table.ts';
 

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { mkdir, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { AbsentDisks } from '../../actors/storage/missed-writes.ts';
+import type { AbsentDisks } from '../../actors/invalidation/missed-writes.ts';
 import { DISKS_MAX } from '../../protocol/core/blob-table.ts';
 import { codeOf } from '../../protocol/core/errors.ts';
 import type { Disk } from '../../protocol/core/ports/disk.ts';

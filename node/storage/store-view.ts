@@ -1,5 +1,5 @@
 import { threadId } from 'node:worker_threads';
-import { REPLICA_RECORD } from '../../actors/storage/tables.ts';
+import { REPLICA_RECORD } from '../../actors/services/storage/tables.ts';
 import { BlobTable } from '../../protocol/core/blob-table.ts';
 import type { Key16 } from '../../protocol/core/ids.ts';
 import { type EntryTableMemory, tagOf } from '../../protocol/core/ports/entries.ts';

@@ -6,7 +6,7 @@ import { hash32, rendezvousWeight } from '../core/math/rendezvous.ts';
 // little more than one of them. A rendezvous hash, weighted by storage, gives each file one owner among them.
 //
 // A, B and C share a location, and B owns /a.zip. The first request arrives at A, which fetches the file from the
-// origin, serves it and reports it to B (`actors/placement/divider.ts`). B pulls it from A. From then on, A and C get
+// origin, serves it and reports it to B (`actors/replication/location-sharder.ts`). B pulls it from A. From then on, A and C get
 // the file from B, and keep a second replica only while it is hot or they have room (`second-replicas.ts`).
 //
 // - Each PoP computes owners from the siblings that it knows. No consensus is needed.

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DemandArchive } from '../../actors/demand/archive.ts';
+import { DemandArchive } from '../../actors/forecasts/archive.ts';
 import { startPlanner } from '../../forecasting/planner/thread.ts';
 import { table } from '../../node/platform/terminal.ts';
 import { openLevel } from '../../node/storage/level.ts';

@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { connect, createServer } from 'node:tls';
-import { REPLICA_RECORD, replicaOf } from '../../actors/storage/tables.ts';
+import { REPLICA_RECORD, replicaOf } from '../../actors/services/storage/tables.ts';
 import { standaloneNetwork } from '../../node/cluster/standalone.ts';
 import type { TransferCertificate } from '../../node/http/transfer/certificate.ts';
 import { ReplicaRequests } from '../../node/p2p/replication/replica-requests.ts';

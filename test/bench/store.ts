@@ -5,7 +5,7 @@ import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
-import { REPLICA_RECORD } from '../../actors/storage/tables.ts';
+import { REPLICA_RECORD } from '../../actors/services/storage/tables.ts';
 import { loadIdentity } from '../../node/cluster/identity.ts';
 import { loadConfig } from '../../node/config/config.ts';
 import { systemClock } from '../../node/platform/clock.ts';

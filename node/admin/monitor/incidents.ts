@@ -1,4 +1,4 @@
-import { META } from '../../../actors/storage/meta.ts';
+import { META } from '../../../actors/services/storage/meta.ts';
 import type { DecidedMember } from '../../../protocol/consensus/decision/participant.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';

@@ -1,4 +1,4 @@
-import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
+import type { ForecasterStatus } from '../../../actors/forecasts/forecaster.ts';
 import { type PopReport, ROWS_MAX } from '../../../protocol/admin/monitoring/messages.ts';
 import type { Announcement } from '../../../protocol/demand/announcement.ts';
 import { counted } from '../../platform/terminal.ts';

@@ -1,4 +1,4 @@
-import type { ReplicatorStatus } from '../../../actors/placement/replicator.ts';
+import type { ReplicatorStatus } from '../../../actors/replication/replicator.ts';
 import {
   AMOUNT_MAX,
   type PopReport,

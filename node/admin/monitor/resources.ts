@@ -1,4 +1,4 @@
-import { findName } from '../../../actors/placement/name-finder.ts';
+import { findName } from '../../../actors/services/names/name-finder.ts';
 import { learnName } from '../../../actors/supervision/replication.ts';
 import type { Trend, Trending } from '../../../forecasting/signals/trends.ts';
 import { ROWS_MAX } from '../../../protocol/admin/monitoring/messages.ts';

@@ -1,4 +1,4 @@
-import type { CertificateState } from '../../../actors/certificates/renewer.ts';
+import type { CertificateState } from '../../../actors/services/certificates/renewer.ts';
 import type { ObservedFailure } from '../../../protocol/admin/monitoring/site-evidence.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';

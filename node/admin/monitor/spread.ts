@@ -1,4 +1,4 @@
-import type { ForecastExplanation } from '../../../actors/demand/forecaster.ts';
+import type { ForecastExplanation } from '../../../actors/forecasts/forecaster.ts';
 import { TIMELINE_MINUTES, type Timeline } from '../../../forecasting/demand/timeline.ts';
 import { COPIES_PROTOCOL, type ReplicationReport } from '../../../protocol/admin/monitoring/messages.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';

@@ -1,4 +1,4 @@
-import type { ForecastExplanation } from '../../../actors/demand/forecaster.ts';
+import type { ForecastExplanation } from '../../../actors/forecasts/forecaster.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { counted, decimal, span } from '../../platform/terminal.ts';
 import { listed } from '../../platform/wording.ts';

@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto';
-import type { Holdings } from '../../../actors/certificates/holdings.ts';
+import type { Holdings } from '../../../actors/services/certificates/holdings.ts';
 import { covers, wildcardOf } from '../../../protocol/cluster/charter/acme.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';

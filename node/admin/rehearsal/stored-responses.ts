@@ -1,4 +1,4 @@
-import type { ReplicaStore } from '../../../actors/storage/replicas.ts';
+import type { ReplicaStore } from '../../../actors/services/storage/replicas.ts';
 import { requestFor } from '../../../protocol/admin/rehearsal/derived-requests.ts';
 import type { Play } from '../../../protocol/admin/rehearsal/known-urls.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';

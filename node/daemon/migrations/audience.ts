@@ -1,4 +1,4 @@
-import { META } from '../../../actors/storage/meta.ts';
+import { META } from '../../../actors/services/storage/meta.ts';
 import type { Database } from '../../../protocol/core/ports/database.ts';
 
 const KEY = 'public audience';

@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { blobOfRecord } from '../../../actors/storage/tables.ts';
+import { blobOfRecord } from '../../../actors/services/storage/tables.ts';
 import { coded } from '../../../protocol/core/errors.ts';
 import {
   INDEX_1_ROW_WORDS,

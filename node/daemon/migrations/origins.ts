@@ -1,4 +1,4 @@
-import { META } from '../../../actors/storage/meta.ts';
+import { META } from '../../../actors/services/storage/meta.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import type { Database } from '../../../protocol/core/ports/database.ts';
 import { periodOf, UNKNOWN_LINEAGE } from '../../../protocol/sites/periods.ts';

@@ -1,4 +1,4 @@
-import { firstRows, NOTICES } from '../../../actors/storage/notice-store.ts';
+import { firstRows, NOTICES } from '../../../actors/invalidation/notice-store.ts';
 import { type Purge1, readPurgeRow1 } from '../../../protocol/core/legacy/purge-row.ts';
 import type { PurgeFence, Replica, Validity } from '../../../protocol/core/replica.ts';
 import { type Purge, purgedLength } from '../../../protocol/purge/invalidation/purge.ts';

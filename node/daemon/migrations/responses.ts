@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { blobOfRecord, REPLICA_RECORD, VERSIONS } from '../../../actors/storage/tables.ts';
+import { blobOfRecord, REPLICA_RECORD, VERSIONS } from '../../../actors/services/storage/tables.ts';
 import { printOf } from '../../../protocol/core/blob-table.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
 import { readReplicaRecord1 } from '../../../protocol/core/legacy/replica-record.ts';

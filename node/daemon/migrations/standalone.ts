@@ -1,8 +1,8 @@
 import type { KeyObject } from 'node:crypto';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
-import { META } from '../../../actors/storage/meta.ts';
-import type { ReplicaStore } from '../../../actors/storage/replicas.ts';
+import { META } from '../../../actors/services/storage/meta.ts';
+import type { ReplicaStore } from '../../../actors/services/storage/replicas.ts';
 import { genesis8 } from '../../../protocol/cluster/membership/genesis.ts';
 import { popIdOf } from '../../../protocol/cluster/membership/pop-key.ts';
 import { key16Of } from '../../../protocol/core/ids.ts';

@@ -1,4 +1,4 @@
-import { META } from '../../../actors/storage/meta.ts';
+import { META } from '../../../actors/services/storage/meta.ts';
 import { coded } from '../../../protocol/core/errors.ts';
 import { type Replica, SHARING_RULES } from '../../../protocol/core/replica.ts';
 import { hasClearCredentials } from '../../../protocol/replication/provenance/tainted.ts';

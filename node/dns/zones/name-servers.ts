@@ -1,5 +1,5 @@
 import { isIPv4 } from 'node:net';
-import { addressesOf, type PopAddresses } from '../../../actors/routing/members.ts';
+import { addressesOf, type PopAddresses } from '../../../actors/steering/members.ts';
 import type { RecordConfig } from './records.ts';
 
 export const DNS_PORT = 53;

@@ -1,4 +1,4 @@
-import type { ReplicaStore } from '../../../actors/storage/replicas.ts';
+import type { ReplicaStore } from '../../../actors/services/storage/replicas.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Key16, PopId, ResourceKey } from '../../../protocol/core/ids.ts';
 import { tagOf } from '../../../protocol/core/ports/entries.ts';

@@ -1,7 +1,7 @@
 import type { ActorRef } from '../../../actors/kernel/actor.ts';
-import { FileList } from '../../../actors/preload/list.ts';
-import type { DraftedList, PreloadsMessage } from '../../../actors/preload/preloads.ts';
-import { type PreloadFinding, type PreloadTables, pageKey } from '../../../actors/preload/tables.ts';
+import { FileList } from '../../../actors/services/preload/list.ts';
+import type { DraftedList, PreloadsMessage } from '../../../actors/services/preload/preloads.ts';
+import { type PreloadFinding, type PreloadTables, pageKey } from '../../../actors/services/preload/tables.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import type { VariantId } from '../../../protocol/replication/catalogue/versions.ts';
 import type { PreloadPopReport } from '../../../protocol/replication/preload/messages.ts';

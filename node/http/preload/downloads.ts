@@ -1,5 +1,5 @@
-import type { Downloads, FileOfSite } from '../../../actors/preload/parts.ts';
-import type { PreloadFinding } from '../../../actors/preload/tables.ts';
+import type { Downloads, FileOfSite } from '../../../actors/services/preload/parts.ts';
+import type { PreloadFinding } from '../../../actors/services/preload/tables.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { key16Of, type PopId } from '../../../protocol/core/ids.ts';
 import { rendezvous } from '../../../protocol/core/math/rendezvous.ts';

@@ -1,4 +1,4 @@
-import type { FileOfSite } from '../../../actors/preload/parts.ts';
+import type { FileOfSite } from '../../../actors/services/preload/parts.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { FILES_MAX } from '../../../protocol/replication/preload/messages.ts';

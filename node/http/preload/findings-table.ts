@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { PreloadFinding } from '../../../actors/preload/tables.ts';
+import type { PreloadFinding } from '../../../actors/services/preload/tables.ts';
 import { failureRow, packFailure } from '../../../protocol/replication/preload/messages.ts';
 import { recordTable } from '../../storage/record-table.ts';
 

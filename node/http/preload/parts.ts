@@ -1,4 +1,4 @@
-import type { PreloadPop } from '../../../actors/preload/parts.ts';
+import type { PreloadPop } from '../../../actors/services/preload/parts.ts';
 import type { Peers } from '../../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../../protocol/core/ports/streams.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
-import type { FileOfSite } from '../../../actors/preload/parts.ts';
-import type { PreloadFinding } from '../../../actors/preload/tables.ts';
+import type { FileOfSite } from '../../../actors/services/preload/parts.ts';
+import type { PreloadFinding } from '../../../actors/services/preload/tables.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import { key16Of, type PopId } from '../../../protocol/core/ids.ts';

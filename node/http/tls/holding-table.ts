@@ -1,6 +1,6 @@
 import { hkdfSync, type KeyObject } from 'node:crypto';
 import * as v from 'valibot';
-import { FORMER_MAX, type Holding } from '../../../actors/certificates/holdings.ts';
+import { FORMER_MAX, type Holding } from '../../../actors/services/certificates/holdings.ts';
 import type { OpenOrder } from '../../../protocol/certificates/certificate.ts';
 import {
   certificateRow,

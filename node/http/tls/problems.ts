@@ -1,4 +1,4 @@
-import type { CertificateState } from '../../../actors/certificates/renewer.ts';
+import type { CertificateState } from '../../../actors/services/certificates/renewer.ts';
 import type { Fault, OrderReason } from '../../../protocol/certificates/schedule.ts';
 import { ERRORS } from '../../../protocol/core/errors.ts';
 import { type Problem, problem } from '../../../protocol/core/problems.ts';

@@ -1,7 +1,7 @@
 import { createHash, hash } from 'node:crypto';
-import { IndexNames, idOf, remarkOf, UNREAD, withRemark } from '../../../actors/indexes/names.ts';
-import type { IndexVersions } from '../../../actors/indexes/versions.ts';
-import type { CheckOutcome } from '../../../actors/indexes/watcher.ts';
+import { IndexNames, idOf, remarkOf, UNREAD, withRemark } from '../../../actors/services/indexes/names.ts';
+import type { IndexVersions } from '../../../actors/services/indexes/versions.ts';
+import type { CheckOutcome } from '../../../actors/services/indexes/watcher.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { coded, codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';

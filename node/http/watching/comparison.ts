@@ -1,4 +1,4 @@
-import { IndexNames, idOf, markOf } from '../../../actors/indexes/names.ts';
+import { IndexNames, idOf, markOf } from '../../../actors/services/indexes/names.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';

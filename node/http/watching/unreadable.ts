@@ -1,4 +1,4 @@
-import type { FailedDownload, IndexFailures } from '../../../actors/indexes/failures.ts';
+import type { FailedDownload, IndexFailures } from '../../../actors/services/indexes/failures.ts';
 import type { PresageError } from '../../../protocol/core/errors.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { IndexVersion } from '../../../protocol/demand/watch.ts';

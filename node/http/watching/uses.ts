@@ -1,5 +1,5 @@
-import type { WatcherMessage } from '../../../actors/indexes/watcher.ts';
 import type { ActorRef } from '../../../actors/kernel/actor.ts';
+import type { WatcherMessage } from '../../../actors/services/indexes/watcher.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';

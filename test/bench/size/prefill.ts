@@ -4,7 +4,7 @@ import { hash } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
-import { REPLICA_RECORD } from '../../../actors/storage/tables.ts';
+import { REPLICA_RECORD } from '../../../actors/services/storage/tables.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
 import { openDirectory } from '../../../node/storage/disk.ts';
 import { DiskSet } from '../../../node/storage/disks/disk-set.ts';

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { zstdCompressSync } from 'node:zlib';
-import { IndexNames, withRemark } from '../../../actors/indexes/names.ts';
+import { IndexNames, withRemark } from '../../../actors/services/indexes/names.ts';
 import { scanCss } from '../../../node/http/formats/css.ts';
 import { scanDash } from '../../../node/http/formats/dash.ts';
 import { scanHls } from '../../../node/http/formats/hls.ts';

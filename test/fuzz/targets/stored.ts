@@ -1,6 +1,6 @@
 import * as v from 'valibot';
-import { PURGE_BATCHES } from '../../../actors/storage/purge-archive.ts';
-import { REPLICA_RECORD, VERSIONS } from '../../../actors/storage/tables.ts';
+import { PURGE_BATCHES } from '../../../actors/invalidation/purge-archive.ts';
+import { REPLICA_RECORD, VERSIONS } from '../../../actors/services/storage/tables.ts';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { CALL, frameReader, REPLY } from '../../../node/p2p/network/frames.ts';
 import { decodeFrame, encodeFrame } from '../../../node/storage/blobs/format.ts';

@@ -1,5 +1,5 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { nextIncarnation } from '../../../actors/storage/meta.ts';
+import { nextIncarnation } from '../../../actors/services/storage/meta.ts';
 import { defaultAudience } from '../../../node/daemon/migrations/audience.ts';
 import { openLevel } from '../../../node/storage/level.ts';
 import { scratch } from '../../e2e/daemon.ts';

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { DemandArchive } from '../../../actors/demand/archive.ts';
+import { DemandArchive } from '../../../actors/forecasts/archive.ts';
 import { Planner } from '../../../forecasting/planner/planner.ts';
 import { inProcess } from '../../../forecasting/workers/thread.ts';
 import { openLevel } from '../../../node/storage/level.ts';

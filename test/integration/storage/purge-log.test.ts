@@ -1,5 +1,5 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { PurgeLog } from '../../../actors/storage/purge-log.ts';
+import { PurgeLog } from '../../../actors/invalidation/purge-log.ts';
 import { openLevel } from '../../../node/storage/level.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import { Receipts } from '../../../protocol/purge/notices/receipts.ts';

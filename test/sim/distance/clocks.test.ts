@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
+import type { ForecasterStatus } from '../../../actors/forecasts/forecaster.ts';
 import { announce } from '../../../node/daemon/own-notices.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR } from './world.ts';

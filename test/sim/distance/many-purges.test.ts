@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import { PURGE_BATCHES } from '../../../actors/storage/purge-archive.ts';
+import { PURGE_BATCHES } from '../../../actors/invalidation/purge-archive.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { BATCH_PURGES, PURGE_ARCHIVE_PROTOCOL } from '../../../protocol/purge/invalidation/batch.ts';

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
-import type { WatchState } from '../../../actors/indexes/watcher.ts';
+import type { WatchState } from '../../../actors/services/indexes/watcher.ts';
 import { loadConfig } from '../../../node/config/config.ts';
 import { ownResponse } from '../../../node/http/origins/bodies.ts';
 import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';

@@ -1,12 +1,12 @@
 import type { ActorRef } from '../../../actors/kernel/actor.ts';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
-import type { PopAddresses } from '../../../actors/routing/members.ts';
+import type { PopAddresses } from '../../../actors/steering/members.ts';
 import {
   createRouter,
   noRouting,
   type RouterDeps,
   type RouterMessage,
-} from '../../../actors/routing/router.ts';
+} from '../../../actors/steering/router.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import type { PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';

@@ -1,5 +1,5 @@
 import { hash, X509Certificate } from 'node:crypto';
-import type { Authority, CertificateOrder } from '../../../actors/certificates/authority.ts';
+import type { Authority, CertificateOrder } from '../../../actors/services/certificates/authority.ts';
 import type { AcmeClientDeps } from '../../../node/http/tls/acme/client.ts';
 import { httpChallengeName } from '../../../protocol/certificates/challenges.ts';
 import type { Acme } from '../../../protocol/cluster/charter/charter.ts';

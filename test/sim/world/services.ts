@@ -1,4 +1,4 @@
-import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
+import type { ForecasterStatus } from '../../../actors/forecasts/forecaster.ts';
 import { Clocks } from '../../../node/admin/monitor/clocks.ts';
 import { Incidents } from '../../../node/admin/monitor/incidents.ts';
 import { Measurements } from '../../../node/admin/monitor/measurements.ts';

@@ -1,8 +1,8 @@
 import { hash } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { META } from '../../../actors/storage/meta.ts';
-import { VERSIONS } from '../../../actors/storage/tables.ts';
+import { META } from '../../../actors/services/storage/meta.ts';
+import { VERSIONS } from '../../../actors/services/storage/tables.ts';
 import { type Identity, loadIdentity } from '../../../node/cluster/identity.ts';
 import type { Config } from '../../../node/config/config.ts';
 import { rawTable } from '../../../node/daemon/migrations/migration.ts';

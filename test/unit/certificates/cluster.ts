@@ -1,17 +1,17 @@
 import { generateKeyPairSync, hash, type KeyObject, X509Certificate } from 'node:crypto';
+import type { ActorRef } from '../../../actors/kernel/actor.ts';
+import { ActorSystem } from '../../../actors/kernel/system.ts';
 import type {
   Authority,
   CertificateOrder,
   ObtainedCertificate,
-} from '../../../actors/certificates/authority.ts';
-import { type Holding, Holdings } from '../../../actors/certificates/holdings.ts';
+} from '../../../actors/services/certificates/authority.ts';
+import { type Holding, Holdings } from '../../../actors/services/certificates/holdings.ts';
 import {
   type CertificateState,
   type CertificatesMessage,
   createRenewer,
-} from '../../../actors/certificates/renewer.ts';
-import type { ActorRef } from '../../../actors/kernel/actor.ts';
-import { ActorSystem } from '../../../actors/kernel/system.ts';
+} from '../../../actors/services/certificates/renewer.ts';
 import { charterFromToml } from '../../../node/cluster/charter-toml.ts';
 import { inspectChain, isTrusted } from '../../../node/http/tls/chain.ts';
 import { holdingTable } from '../../../node/http/tls/holding-table.ts';

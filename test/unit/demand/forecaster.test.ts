@@ -3,7 +3,7 @@ import {
   createForecaster,
   type ForecasterMessage,
   type ForecasterStatus,
-} from '../../../actors/demand/forecaster.ts';
+} from '../../../actors/forecasts/forecaster.ts';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
 import type { AccuracyTally } from '../../../forecasting/demand/accuracy.ts';
 import { Planner } from '../../../forecasting/planner/planner.ts';

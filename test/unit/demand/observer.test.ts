@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { createObserver, ObservationBuffer } from '../../../actors/demand/observer.ts';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
+import { createObserver, ObservationBuffer } from '../../../actors/summaries/observer.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import { type GossipReceiver, typedGossip } from '../../../protocol/core/ports/gossip.ts';
 import { type Capacities, SUMMARY_TOPIC, type Summary } from '../../../protocol/demand/summary.ts';

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { NameCalls } from '../../../actors/placement/name-calls.ts';
+import { NameCalls } from '../../../actors/services/names/name-calls.ts';
 import type { Key16, PopId } from '../../../protocol/core/ids.ts';
 import type { Streams } from '../../../protocol/core/ports/streams.ts';
 

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { ActorSystem } from '../../../actors/kernel/system.ts';
-import type { AnnouncerMessage } from '../../../actors/placement/announcer.ts';
+import type { AnnouncerMessage } from '../../../actors/forecasts/announcer.ts';
 import {
   type AnnouncerDeps,
   createAnnouncer,
   type OwnAnnouncement,
-} from '../../../actors/placement/announcer.ts';
+} from '../../../actors/forecasts/announcer.ts';
+import { ActorSystem } from '../../../actors/kernel/system.ts';
 import type { Key16, PopId, RegionId } from '../../../protocol/core/ids.ts';
 import type { Table } from '../../../protocol/core/ports/database.ts';
 import type { Gossip } from '../../../protocol/core/ports/gossip.ts';

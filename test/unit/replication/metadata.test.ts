@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { REPLICA_RECORD } from '../../../actors/storage/tables.ts';
+import { REPLICA_RECORD } from '../../../actors/services/storage/tables.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { FIELDS_BYTES_MAX } from '../../../protocol/core/wire/http-metadata.ts';

@@ -1,5 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { ReplicationQueue, type ReplicationQueueDeps } from '../../../actors/placement/replication-queue.ts';
+import {
+  ReplicationQueue,
+  type ReplicationQueueDeps,
+} from '../../../actors/replication/replication-queue.ts';
 import type { Key16, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import type { ReplicationRequest } from '../../../protocol/placement/replica-utility.ts';

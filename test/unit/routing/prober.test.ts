@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { Prober, type ProbeTarget } from '../../../actors/routing/prober.ts';
+import { Prober, type ProbeTarget } from '../../../actors/steering/prober.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import type { RoutingReport } from '../../../protocol/routing/report.ts';
 import { CountingMetrics, settled, silentLog } from '../../support/step-clock.ts';

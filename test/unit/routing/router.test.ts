@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
-import type { PopAddresses } from '../../../actors/routing/members.ts';
-import { type CheckMode, PROBE_MS } from '../../../actors/routing/prober.ts';
-import type { RouterMessage } from '../../../actors/routing/router.ts';
-import { createRouter } from '../../../actors/routing/router.ts';
+import type { PopAddresses } from '../../../actors/steering/members.ts';
+import { type CheckMode, PROBE_MS } from '../../../actors/steering/prober.ts';
+import type { RouterMessage } from '../../../actors/steering/router.ts';
+import { createRouter } from '../../../actors/steering/router.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import type { PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import { ASSUMED_CAPACITY } from '../../../protocol/routing/load-meter.ts';

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { META } from '../../../actors/storage/meta.ts';
+import { META } from '../../../actors/services/storage/meta.ts';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { migrateOrigins } from '../../../node/daemon/migrations/origins.ts';
 import { systemClock } from '../../../node/platform/clock.ts';

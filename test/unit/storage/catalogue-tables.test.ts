@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { CatalogueTables, type TableRow } from '../../../actors/storage/tables.ts';
+import { CatalogueTables, type TableRow } from '../../../actors/services/storage/tables.ts';
 import type { Database } from '../../../protocol/core/ports/database.ts';
 
 function open() {

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
-import type { CatalogueMessage } from '../../../actors/storage/catalogue.ts';
-import { createCatalogue } from '../../../actors/storage/catalogue.ts';
-import { ReplicaStore } from '../../../actors/storage/replicas.ts';
+import type { CatalogueMessage } from '../../../actors/replication/catalogue.ts';
+import { createCatalogue } from '../../../actors/replication/catalogue.ts';
+import { ReplicaStore } from '../../../actors/services/storage/replicas.ts';
 import { DiskSet } from '../../../node/storage/disks/disk-set.ts';
 import { SegmentStore } from '../../../node/storage/segments/store.ts';
 import { LEARNED } from '../../../node/storage/storage.ts';

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { Scrubber, type ScrubberDeps } from '../../../actors/storage/scrubber.ts';
+import { Scrubber, type ScrubberDeps } from '../../../actors/services/storage/scrubber.ts';
 import { StepClock, silentLog } from '../../support/step-clock.ts';
 
 it('The regular scrub continues after a restart where it was', async () => {

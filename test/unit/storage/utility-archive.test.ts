@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { UtilityArchive } from '../../../actors/storage/utility-archive.ts';
+import { UtilityArchive } from '../../../actors/services/storage/utility-archive.ts';
 import type { Key16, PopId } from '../../../protocol/core/ids.ts';
 import type { Table } from '../../../protocol/core/ports/database.ts';
 import { ReplicaUtility } from '../../../protocol/placement/replica-utility.ts';

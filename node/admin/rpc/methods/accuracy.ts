@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { ForecasterStatus } from '../../../../actors/demand/forecaster.ts';
+import type { ForecasterStatus } from '../../../../actors/forecasts/forecaster.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import type { NetworkTrainer } from '../../../../forecasting/training/trainer.ts';
 import { REPLICATION_KINDS } from '../../../../protocol/placement/replication-accounts.ts';

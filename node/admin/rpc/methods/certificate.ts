@@ -1,6 +1,6 @@
 import * as v from 'valibot';
-import type { Holdings } from '../../../../actors/certificates/holdings.ts';
-import type { CertificateState } from '../../../../actors/certificates/renewer.ts';
+import type { Holdings } from '../../../../actors/services/certificates/holdings.ts';
+import type { CertificateState } from '../../../../actors/services/certificates/renewer.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import { REASONS } from '../../../../protocol/certificates/schedule.ts';
 import { codeOf, PresageError } from '../../../../protocol/core/errors.ts';

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { Routing } from '../../../../actors/routing/router.ts';
+import type { Routing } from '../../../../actors/steering/router.ts';
 import { CLUES, type Geography } from '../../../../protocol/cluster/charter/geography.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import { isAddress } from '../../../../protocol/core/networks.ts';

@@ -1,6 +1,6 @@
 import * as v from 'valibot';
-import type { ReplicatorStatus } from '../../../../actors/placement/replicator.ts';
-import { MEASURE_MS, type Routing } from '../../../../actors/routing/router.ts';
+import type { ReplicatorStatus } from '../../../../actors/replication/replicator.ts';
+import { MEASURE_MS, type Routing } from '../../../../actors/steering/router.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { ForecasterStatus } from '../../../../actors/demand/forecaster.ts';
+import type { ForecasterStatus } from '../../../../actors/forecasts/forecaster.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import { bytes, instant as formatInstant, span, table } from '../../../platform/terminal.ts';
 import { choice, count, instant, limit, list, nullable, number, text } from '../results/fields.ts';

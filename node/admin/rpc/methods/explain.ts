@@ -1,7 +1,7 @@
 import * as v from 'valibot';
-import type { ForecastExplanation, PlanState } from '../../../../actors/demand/forecaster.ts';
-import type { ReplicatorStatus } from '../../../../actors/placement/replicator.ts';
-import type { Routing } from '../../../../actors/routing/router.ts';
+import type { ForecastExplanation, PlanState } from '../../../../actors/forecasts/forecaster.ts';
+import type { ReplicatorStatus } from '../../../../actors/replication/replicator.ts';
+import type { Routing } from '../../../../actors/steering/router.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import { shownUrl } from '../../../../protocol/admin/monitoring/shown-url.ts';
 import type { DecidedResource } from '../../../../protocol/consensus/decision/participant.ts';

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { ForecastExplanation } from '../../../../actors/demand/forecaster.ts';
+import type { ForecastExplanation } from '../../../../actors/forecasts/forecaster.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import { UNPROVEN } from '../../../../forecasting/demand/short-term.ts';
 import { LEVEL } from '../../../../forecasting/planner/outlook.ts';

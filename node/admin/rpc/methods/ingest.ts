@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { ObservationBuffer } from '../../../../actors/demand/observer.ts';
+import type { ObservationBuffer } from '../../../../actors/summaries/observer.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import type { PlannerMember } from '../../../../forecasting/planner/messages.ts';
 import type { DemandClock } from '../../../../protocol/core/ports/clock.ts';

@@ -1,6 +1,6 @@
 import * as v from 'valibot';
-import type { ForecasterStatus } from '../../../../actors/demand/forecaster.ts';
-import type { NoticesStatus } from '../../../../actors/storage/notices.ts';
+import type { ForecasterStatus } from '../../../../actors/forecasts/forecaster.ts';
+import type { NoticesStatus } from '../../../../actors/invalidation/notices.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import { CHARTER_FEATURES } from '../../../../protocol/cluster/charter/features.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';

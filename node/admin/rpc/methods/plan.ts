@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { ListedPlan } from '../../../../actors/demand/forecaster.ts';
+import type { ListedPlan } from '../../../../actors/forecasts/forecaster.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import type { Key16, PopId } from '../../../../protocol/core/ids.ts';
 import type { Identity } from '../../../cluster/identity.ts';

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { PurgeLog } from '../../../../actors/storage/purge-log.ts';
+import type { PurgeLog } from '../../../../actors/invalidation/purge-log.ts';
 import { absentFrom } from '../../../../protocol/cluster/membership/serving.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
 import type { Streams } from '../../../../protocol/core/ports/streams.ts';

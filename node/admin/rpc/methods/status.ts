@@ -1,8 +1,8 @@
 import * as v from 'valibot';
-import type { ForecasterStatus } from '../../../../actors/demand/forecaster.ts';
-import type { ReplicatorStatus } from '../../../../actors/placement/replicator.ts';
-import type { WarmerStatus } from '../../../../actors/placement/warmer.ts';
-import type { NoticesStatus } from '../../../../actors/storage/notices.ts';
+import type { ForecasterStatus } from '../../../../actors/forecasts/forecaster.ts';
+import type { NoticesStatus } from '../../../../actors/invalidation/notices.ts';
+import type { ReplicatorStatus } from '../../../../actors/replication/replicator.ts';
+import type { WarmerStatus } from '../../../../actors/replication/warming/warmer.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import type { NetworkTrainer } from '../../../../forecasting/training/trainer.ts';
 import type { Clock, DemandClock } from '../../../../protocol/core/ports/clock.ts';

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { WatchState } from '../../../../actors/indexes/watcher.ts';
+import type { WatchState } from '../../../../actors/services/indexes/watcher.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import { instant as formatInstant, table } from '../../../platform/terminal.ts';
 import { count, instant, limit, list, nullable, text } from '../results/fields.ts';

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { PreloadPop } from '../../../../actors/preload/parts.ts';
+import type { PreloadPop } from '../../../../actors/services/preload/parts.ts';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
 import type { Streams } from '../../../../protocol/core/ports/streams.ts';

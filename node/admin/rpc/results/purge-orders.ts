@@ -1,5 +1,5 @@
-import type { NumberedPurge, PurgeLog } from '../../../../actors/storage/purge-log.ts';
-import { PURGES_PER_WRITE, type PurgeQueue } from '../../../../actors/storage/purge-queue.ts';
+import type { NumberedPurge, PurgeLog } from '../../../../actors/invalidation/purge-log.ts';
+import { PURGES_PER_WRITE, type PurgeQueue } from '../../../../actors/invalidation/purge-queue.ts';
 import type { SiteId } from '../../../../protocol/core/ids.ts';
 import type { Purge } from '../../../../protocol/purge/invalidation/purge.ts';
 import type { PurgeScope } from '../../../../protocol/purge/invalidation/scopes.ts';

@@ -1,5 +1,5 @@
-import type { ForecastExplanation } from '../../../../actors/demand/forecaster.ts';
-import type { ReplicationResult } from '../../../../actors/placement/replication-queue.ts';
+import type { ForecastExplanation } from '../../../../actors/forecasts/forecaster.ts';
+import type { ReplicationResult } from '../../../../actors/replication/replication-queue.ts';
 import type { ReplicaSource } from '../../../../protocol/core/replica.ts';
 import { QUERY_PREFIXES_MIN } from '../../../../protocol/demand/window.ts';
 import type { Exclusion } from '../../../../protocol/placement/targets.ts';

@@ -1,4 +1,4 @@
-import type { Routing } from '../../../../actors/routing/router.ts';
+import type { Routing } from '../../../../actors/steering/router.ts';
 import type { ExplainedTargets } from '../../../../forecasting/planner/messages.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
 import type { Exclusion, SiteRegion } from '../../../../protocol/placement/targets.ts';

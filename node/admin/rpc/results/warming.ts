@@ -1,6 +1,6 @@
 import * as v from 'valibot';
-import type { WarmerStatus } from '../../../../actors/placement/warmer.ts';
-import type { WarmingProgress } from '../../../../actors/placement/warming.ts';
+import type { WarmerStatus } from '../../../../actors/replication/warming/warmer.ts';
+import type { WarmingProgress } from '../../../../actors/replication/warming/warming.ts';
 import { bytes, counted, span } from '../../../platform/terminal.ts';
 import { choice, count, instant, list, nullable, text } from './fields.ts';
 

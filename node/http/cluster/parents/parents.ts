@@ -1,4 +1,4 @@
-import type { ReplicaStore } from '../../../../actors/storage/replicas.ts';
+import type { ReplicaStore } from '../../../../actors/services/storage/replicas.ts';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
 import { key16Of, type PopId, type SiteId } from '../../../../protocol/core/ids.ts';

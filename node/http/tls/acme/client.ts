@@ -7,7 +7,7 @@ import type {
   CertificateOrder,
   ObtainedCertificate,
   Placed,
-} from '../../../../actors/certificates/authority.ts';
+} from '../../../../actors/services/certificates/authority.ts';
 import { dnsChallengeName, httpChallengeName } from '../../../../protocol/certificates/challenges.ts';
 import { CHAIN_MAX } from '../../../../protocol/certificates/messages.ts';
 import { NAMES_MAX } from '../../../../protocol/cluster/charter/acme.ts';

@@ -1,7 +1,7 @@
 import type { KeyObject } from 'node:crypto';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
-import { type ConsensusActorMessage, createConsensus } from '../../../../actors/demand/consensus.ts';
+import { type ConsensusActorMessage, createConsensus } from '../../../../actors/consensus/consensus.ts';
 import type { ActorRef } from '../../../../actors/kernel/actor.ts';
 import { ActorSystem } from '../../../../actors/kernel/system.ts';
 import { systemClock } from '../../../../node/platform/clock.ts';

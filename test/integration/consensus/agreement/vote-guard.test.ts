@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { VoteGuard } from '../../../../actors/demand/vote-guard.ts';
+import { VoteGuard } from '../../../../actors/consensus/vote-guard.ts';
 import { openDirectory } from '../../../../node/storage/disk.ts';
 import { openLevel } from '../../../../node/storage/level.ts';
 import { OwnVotes } from '../../../../protocol/consensus/agreement/votes.ts';

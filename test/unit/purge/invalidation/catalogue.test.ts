@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { REPLICA_RECORD } from '../../../../actors/storage/tables.ts';
+import { REPLICA_RECORD } from '../../../../actors/services/storage/tables.ts';
 import { readSite } from '../../../../node/cluster/site-toml.ts';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import { HybridClock } from '../../../../protocol/core/hybrid-clock.ts';

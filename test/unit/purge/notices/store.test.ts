@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { NoticeStore } from '../../../../actors/storage/notice-store.ts';
+import { NoticeStore } from '../../../../actors/invalidation/notice-store.ts';
 import { type ErrorCode, PresageError } from '../../../../protocol/core/errors.ts';
 import type { Database, TableSpec, TableWrite } from '../../../../protocol/core/ports/database.ts';
 import { PurgeSet } from '../../../../protocol/purge/invalidation/purge-set.ts';
