@@ -9,7 +9,8 @@ const LATE_S = 120;
 /** Maximum factor by which the observed time is extrapolated. */
 const REACH_MAX = 16;
 /**
- * Least share of all open predictions that is expected to come true. Less is due to a few popular files, and soon ends.
+ * Least share of all open predictions that is expected to come true. Below this share, extrapolate nothing: a few
+ * popular files cause it.
  */
 const PENDING_MIN = 1 / 5;
 /** Maximum numbers of resources with open predictions, and of classes. */

@@ -3,7 +3,7 @@ import { type Attributes, MarkupParser } from './markup.ts';
 
 const hashIn = (text: string): Listed['hash'] => hashOf('sha256', /^sha256=(.*)/.exec(text)?.[1]);
 
-/** Finds the wheels for all platforms on the page of a project (PEP 503). Of the dozens of others, a client takes one. */
+/** Lists only the pure-Python wheels on the page of a project (PEP 503). Platform wheels are too many to prefetch. */
 export function projectParser(url: string): IndexParser {
   const markup = new MarkupParser({ xmlMode: false });
   let lastFile: string | undefined;
