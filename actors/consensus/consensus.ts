@@ -98,15 +98,15 @@ export interface ConsensusDeps {
 export const createConsensus =
   (deps: () => ConsensusDeps | undefined): CreateBehavior<Message> =>
   async (context) => {
-    const entry = new Entry(deps, context);
-    await entry.enter();
-    return entry;
+    const actor = new ConsensusActor(deps, context);
+    await actor.enter();
+    return actor;
   };
 
-class Entry implements Behavior<Message> {
+class ConsensusActor implements Behavior<Message> {
   readonly #deps: () => ConsensusDeps | undefined;
   readonly #context: ActorContext<Message>;
-  #agreement: ConsensusActor | undefined;
+  #agreement: GenerationConsensus | undefined;
 
   constructor(deps: () => ConsensusDeps | undefined, context: ActorContext<Message>) {
     this.#deps = deps;
@@ -118,7 +118,7 @@ class Entry implements Behavior<Message> {
     if (!deps || chainIdOf(deps) === this.#agreement?.chainId) return;
     await this.#agreement?.end();
     await deps.machine.join(await readRecords(deps));
-    this.#agreement = new ConsensusActor(deps, this.#context);
+    this.#agreement = new GenerationConsensus(deps, this.#context);
   }
 
   receive(message: Message): void | Promise<void> {
@@ -156,7 +156,7 @@ async function readRecords(deps: ConsensusDeps): Promise<Records> {
 }
 
 /** Consensus within one generation. */
-class ConsensusActor {
+class GenerationConsensus {
   readonly chainId: Genesis;
   readonly #channel: Channel;
   readonly #deps: ConsensusDeps;

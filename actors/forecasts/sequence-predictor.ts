@@ -19,9 +19,12 @@ import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts'
 import type { NameFinderDeps } from '../services/names/name-finder.ts';
 
 /** Requests of clients at this PoP. */
-export type TrackerMessage = { readonly type: 'requested'; readonly requests: readonly Observation[] };
+export type SequencePredictorMessage = {
+  readonly type: 'requested';
+  readonly requests: readonly Observation[];
+};
 
-export interface TrackerDeps extends SequenceDeps<Key16, PopId>, Omit<NameFinderDeps, 'holders'> {
+export interface SequencePredictorDeps extends SequenceDeps<Key16, PopId>, Omit<NameFinderDeps, 'holders'> {
   readonly audience: Pick<Audience, 'allows'>;
   /** Whether this PoP keeps and follows the request sequences of a site. */
   tracks(site: SiteId): boolean;
@@ -31,17 +34,17 @@ export interface TrackerDeps extends SequenceDeps<Key16, PopId>, Omit<NameFinder
 const DEADLINE_MS = 2_000;
 
 /** Records request sequences, exchanges them with peers, and tells the replicator what a client will request next. */
-export const createTracker =
-  (deps: TrackerDeps): CreateBehavior<TrackerMessage> =>
+export const createSequencePredictor =
+  (deps: SequencePredictorDeps): CreateBehavior<SequencePredictorMessage> =>
   (context) =>
-    new Tracker(deps, context);
+    new SequencePredictor(deps, context);
 
-class Tracker implements Behavior<TrackerMessage> {
-  readonly #deps: TrackerDeps;
-  readonly #context: ActorContext<TrackerMessage>;
+class SequencePredictor implements Behavior<SequencePredictorMessage> {
+  readonly #deps: SequencePredictorDeps;
+  readonly #context: ActorContext<SequencePredictorMessage>;
   readonly #sequences: RequestSequences<Key16, PopId>;
 
-  constructor(deps: TrackerDeps, context: ActorContext<TrackerMessage>) {
+  constructor(deps: SequencePredictorDeps, context: ActorContext<SequencePredictorMessage>) {
     this.#deps = deps;
     this.#context = context;
     this.#sequences = new RequestSequences(deps);
@@ -50,7 +53,7 @@ class Tracker implements Behavior<TrackerMessage> {
     );
   }
 
-  receive({ requests }: TrackerMessage): void {
+  receive({ requests }: SequencePredictorMessage): void {
     const { peers, tracks } = this.#deps;
     if (peers.connected().length === 0) return;
     const steps: SequenceStep<Key16>[] = [];

@@ -22,16 +22,19 @@ import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts'
 import { begin, type Steps, wait } from '../kernel/steps.ts';
 
 /** Requests of clients at this PoP. */
-export type DividerMessage = { readonly type: 'requested'; readonly requests: readonly Observation[] };
+export type LocationSharderMessage = {
+  readonly type: 'requested';
+  readonly requests: readonly Observation[];
+};
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message =
-  | DividerMessage
+  | LocationSharderMessage
   | { readonly type: 'stored'; readonly replica: Replica }
   | { readonly type: 'peer'; readonly peer: PopId; readonly up: boolean }
   | { readonly type: 'tick' };
 
-export interface DividerDeps {
+export interface LocationSharderDeps {
   readonly location: Location;
   readonly utility: Pick<ReplicaUtility, 'onStored' | 'requestedAtSibling'>;
   readonly peers: Peers;
@@ -70,19 +73,19 @@ interface Neighbor {
  * Finds the other PoPs of this location, and brings each file to its owner. A client's request goes to the origin from
  * the PoP where it has arrived, so the owner learns of files and their demand afterwards.
  */
-export const createDivider =
-  (deps: DividerDeps): CreateBehavior<Message> =>
+export const createLocationSharder =
+  (deps: LocationSharderDeps): CreateBehavior<Message> =>
   (context) =>
-    new Divider(deps, context);
+    new LocationSharder(deps, context);
 
-class Divider implements Behavior<Message> {
-  readonly #deps: DividerDeps;
+class LocationSharder implements Behavior<Message> {
+  readonly #deps: LocationSharderDeps;
   readonly #context: ActorContext<Message>;
   readonly #own: Whereabouts;
   readonly #neighbors = new Map<PopId, Neighbor>();
   readonly #unwatch: (() => void) | undefined;
 
-  constructor(deps: DividerDeps, context: ActorContext<Message>) {
+  constructor(deps: LocationSharderDeps, context: ActorContext<Message>) {
     const { location, streams, peers, utility } = deps;
     this.#deps = deps;
     this.#context = context;

@@ -13,15 +13,15 @@ import { BURST_TOPIC, type BurstReport } from '../../protocol/replication/burst-
 import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { publish } from '../kernel/gossip.ts';
 
-export interface SentinelMessage {
+export interface BurstReporterMessage {
   readonly type: 'seen';
   readonly batch: readonly Observation[];
 }
 
 /** Public messages, and the private ones that only the actor itself can send. */
-type Message = SentinelMessage | { readonly type: 'second' };
+type Message = BurstReporterMessage | { readonly type: 'second' };
 
-export interface SentinelDeps {
+export interface BurstReporterDeps {
   readonly bursts: BurstDetector;
   readonly gossip: Gossip;
   readonly peers: Peers;
@@ -53,19 +53,19 @@ interface Hot {
 }
 
 /** Reacts between epochs: counts requests per second, and exchanges reports of bursts and trends with other PoPs. */
-export const createSentinel =
-  (deps: SentinelDeps): CreateBehavior<Message> =>
+export const createBurstReporter =
+  (deps: BurstReporterDeps): CreateBehavior<Message> =>
   (context) =>
-    new Sentinel(deps, context);
+    new BurstReporter(deps, context);
 
-class Sentinel implements Behavior<Message> {
-  readonly #deps: SentinelDeps;
+class BurstReporter implements Behavior<Message> {
+  readonly #deps: BurstReporterDeps;
   readonly #context: ActorContext<Message>;
   readonly #reportedAt = new BoundedMap<Key16, number>(REPORTED_MAX);
   #countedAt: number;
   #hot = new Map<string, Hot>();
 
-  constructor(deps: SentinelDeps, context: ActorContext<Message>) {
+  constructor(deps: BurstReporterDeps, context: ActorContext<Message>) {
     this.#deps = deps;
     this.#context = context;
     this.#countedAt = deps.demand.now();

@@ -11,12 +11,12 @@ import { ownerOf } from './certificates.ts';
 import { superviseDemand } from './demand.ts';
 import { watcherOf } from './indexes.ts';
 import { INTENSITY } from './intensity.ts';
-import { dividerOf } from './location.ts';
+import { locationSharderOf } from './location.ts';
 import { newFilesOf } from './new-files.ts';
 import { membersOf, type PopParts } from './parts.ts';
 import { preloadsOf } from './preloads.ts';
 import { type ActorReferences, createReferences } from './references.ts';
-import { trackerOf } from './sequences.ts';
+import { sequencePredictorOf } from './sequences.ts';
 import { superviseStorage } from './storage.ts';
 
 /** The running actors. */
@@ -39,8 +39,8 @@ export async function startActors(
     superviseStorage(system, actors, parts, world),
     superviseDemand(system, actors, parts, world),
     system.run(actors.router, routerOf(actors, parts)),
-    system.run(actors.divider, dividerOf(parts, world)),
-    system.run(actors.tracker, trackerOf(actors, parts)),
+    system.run(actors.locationSharder, locationSharderOf(parts, world)),
+    system.run(actors.sequencePredictor, sequencePredictorOf(actors, parts)),
     system.run(actors.announcer, announcerOf(actors, parts, world)),
     system.run(actors.newFiles, newFilesOf(actors, parts, world)),
     system.run(actors.watcher, watcherOf(parts)),

@@ -11,7 +11,7 @@ import { createForecaster } from '../forecasts/forecaster.ts';
 import type { Supervisor } from '../kernel/supervisor.ts';
 import type { ActorSystem } from '../kernel/system.ts';
 import { createReplicator } from '../replication/replicator.ts';
-import { createSentinel } from '../summaries/burst-reporter.ts';
+import { createBurstReporter } from '../summaries/burst-reporter.ts';
 import { createObserver } from '../summaries/observer.ts';
 import { INTENSITY } from './intensity.ts';
 import { type ConsensusMembership, membersOf, type PopParts } from './parts.ts';
@@ -29,20 +29,20 @@ export function superviseDemand(
   parts: PopParts,
   world: World,
 ): Supervisor {
-  const { replicator, warmer, forecaster, agreement, sentinel, observer } = actors;
+  const { replicator, warmer, forecaster, agreement, burstReporter, observer } = actors;
   const planner = new CurrentPlanner(parts);
   system.run(replicator, createReplicator(replicatorDeps(actors, parts, world)));
   system.run(warmer, warmerOf(actors, parts, world));
   system.run(forecaster, forecasterOf(planner, actors, parts, world));
   system.run(agreement, consensusOf(planner, actors, parts, world));
-  system.run(sentinel, sentinelOf(actors, parts, world));
+  system.run(burstReporter, burstReporterOf(actors, parts, world));
   system.run(observer, observerOf(actors, parts, world));
   return system.group('demand', 'rest-for-one', INTENSITY, [
     // The warmer would wait forever for the results of a replicator that has failed.
     system.group('copies', 'rest-for-one', INTENSITY, [replicator, warmer]),
     forecaster,
     agreement,
-    sentinel,
+    burstReporter,
     observer,
   ]);
 }
@@ -143,14 +143,14 @@ function consensusOf(
   });
 }
 
-function sentinelOf(
+function burstReporterOf(
   { replicator }: ActorReferences,
   { network, storage }: PopParts,
   { demand, events }: World,
 ) {
   const { gossip, peers } = network;
   const { replicas } = storage;
-  return createSentinel({
+  return createBurstReporter({
     bursts: new BurstDetector(FAST_BURSTS),
     gossip,
     peers,
@@ -164,7 +164,7 @@ function sentinelOf(
 }
 
 function observerOf(
-  { replicator, divider, forecaster, router, sentinel, tracker }: ActorReferences,
+  { replicator, locationSharder, forecaster, router, burstReporter, sequencePredictor }: ActorReferences,
   { location, charter, observations, network, storage, capacities }: PopParts,
   { clock, demand }: World,
 ) {
@@ -180,10 +180,10 @@ function observerOf(
     sequence: Math.floor(clock.now() / 1_000),
     rateSums: () => storage.utility.rateSums,
     seen: (batch) => {
-      sentinel.tell({ type: 'seen', batch });
+      burstReporter.tell({ type: 'seen', batch });
       replicator.tell({ type: 'requested', requests: batch });
-      tracker.tell({ type: 'requested', requests: batch });
-      if (location.siblings.length > 0) divider.tell({ type: 'requested', requests: batch });
+      sequencePredictor.tell({ type: 'requested', requests: batch });
+      if (location.siblings.length > 0) locationSharder.tell({ type: 'requested', requests: batch });
     },
     shared: (summary) => {
       forecaster.tell({

@@ -1,12 +1,12 @@
 import type { World } from '../../protocol/core/ports/world.ts';
-import { createDivider } from '../replication/location-sharder.ts';
+import { createLocationSharder } from '../replication/location-sharder.ts';
 import type { PopParts } from './parts.ts';
 
 /** Round trip above which a PoP cannot be in this place, whatever it says, ms. Busy neighbors stay below it. */
 const ROUND_TRIP_MAX_MS = 50;
 
-/** Connects the divider to the other parts of its PoP. */
-export function dividerOf(
+/** Connects the location sharder to the other parts of its PoP. */
+export function locationSharderOf(
   { location, network, storage, resources, replication }: PopParts,
   { demand }: World,
 ) {
@@ -18,7 +18,7 @@ export function dividerOf(
     const isTrusting = site !== undefined && (site.verify ?? 'none') === 'none';
     return isTrusting && audience.allowsSelf(site) && audience.allows(site, pop);
   };
-  return createDivider({
+  return createLocationSharder({
     location,
     utility,
     peers,

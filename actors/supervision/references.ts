@@ -2,18 +2,18 @@ import type { ConsensusActorMessage } from '../consensus/consensus.ts';
 import type { AnnouncerMessage } from '../forecasts/announcer.ts';
 import type { ForecasterMessage } from '../forecasts/forecaster.ts';
 import type { NewFilesMessage } from '../forecasts/new-files.ts';
-import type { TrackerMessage } from '../forecasts/sequence-predictor.ts';
+import type { SequencePredictorMessage } from '../forecasts/sequence-predictor.ts';
 import type { NoticesMessage } from '../invalidation/notices.ts';
 import type { ActorSystem } from '../kernel/system.ts';
 import type { CatalogueMessage } from '../replication/catalogue.ts';
-import type { DividerMessage } from '../replication/location-sharder.ts';
+import type { LocationSharderMessage } from '../replication/location-sharder.ts';
 import type { ReplicatorMessage } from '../replication/replicator.ts';
 import type { WarmerMessage } from '../replication/warming/warmer.ts';
 import type { CertificatesMessage } from '../services/certificates/renewer.ts';
 import type { WatcherMessage } from '../services/indexes/watcher.ts';
 import type { PreloadsMessage } from '../services/preload/preloads.ts';
 import type { RouterMessage } from '../steering/router.ts';
-import type { SentinelMessage } from '../summaries/burst-reporter.ts';
+import type { BurstReporterMessage } from '../summaries/burst-reporter.ts';
 
 /** Commands: the sender learns that the mailbox is full. */
 const commands = (capacity: number) => ({ capacity, overflow: 'refuse' }) as const;
@@ -25,12 +25,12 @@ export const createReferences = (system: ActorSystem) => ({
   catalogue: system.reference<CatalogueMessage>('catalogue', commands(4_096)),
   notices: system.reference<NoticesMessage>('notices', commands(4_096)),
   replicator: system.reference<ReplicatorMessage>('copier', reports(1_024)),
-  divider: system.reference<DividerMessage>('divider', commands(4_096)),
-  tracker: system.reference<TrackerMessage>('tracker', reports(256)),
+  locationSharder: system.reference<LocationSharderMessage>('divider', commands(4_096)),
+  sequencePredictor: system.reference<SequencePredictorMessage>('tracker', reports(256)),
   warmer: system.reference<WarmerMessage>('warmer', commands(256)),
   forecaster: system.reference<ForecasterMessage>('forecaster', reports(8_192)),
   agreement: system.reference<ConsensusActorMessage>('agreement', commands(8_192)),
-  sentinel: system.reference<SentinelMessage>('sentinel', reports(1_024)),
+  burstReporter: system.reference<BurstReporterMessage>('sentinel', reports(1_024)),
   observer: system.reference<never>('observer', reports(4_096)),
   router: system.reference<RouterMessage>('router', reports(1_024)),
   announcer: system.reference<AnnouncerMessage>('announcer', commands(256)),

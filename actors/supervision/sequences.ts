@@ -1,18 +1,21 @@
 import type { PopId } from '../../protocol/core/ids.ts';
 import { SEQUENCE_PROTOCOL } from '../../protocol/placement/sequences/messages.ts';
-import { createTracker, type TrackerMessage } from '../forecasts/sequence-predictor.ts';
+import { createSequencePredictor, type SequencePredictorMessage } from '../forecasts/sequence-predictor.ts';
 import type { CreateBehavior } from '../kernel/actor.ts';
 import type { PopParts } from './parts.ts';
 import type { ActorReferences } from './references.ts';
 import { learnName } from './replication.ts';
 
-/** Connects the tracker to the other parts of its PoP. */
-export function trackerOf({ replicator }: ActorReferences, parts: PopParts): CreateBehavior<TrackerMessage> {
+/** Connects the sequence predictor to the other parts of its PoP. */
+export function sequencePredictorOf(
+  { replicator }: ActorReferences,
+  parts: PopParts,
+): CreateBehavior<SequencePredictorMessage> {
   const { network, storage, resources, replication } = parts;
   const { peers, streams, audience } = network;
   const { replicas, utility } = storage;
   const distance = (pop: PopId): number => peers.roundTripMs(pop) ?? Number.MAX_SAFE_INTEGER;
-  return createTracker({
+  return createSequencePredictor({
     peers,
     streams,
     audience,

@@ -6,7 +6,7 @@ import { AggregateRate } from './aggregate-rate.ts';
 //
 // A file that usually gets one request per minute starts to get twenty per second. Each count that fits a burst better
 // than the usual rate adds evidence, and each other count removes some. When the evidence reaches the threshold, the
-// detector reports a `rise`. Once the file is stored here, the sentinel actor tells the peers, which may replicate it.
+// detector reports a `rise`. Once the file is stored here, the burst reporter tells the peers, which may replicate it.
 //
 // - One count contributes only a part of the threshold, so a spike within a single count is not a burst.
 // - A false alarm raises the threshold of its key for a while. Any burst that ends within `CLUMP_HALVES` half-lives

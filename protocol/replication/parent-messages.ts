@@ -169,7 +169,7 @@ function requestOf(row: v.InferOutput<typeof requestSchema>): ChildRequest {
  * Streams the response to a miss from the cache of a parent. Like the site's setting, it is named `shield`. A child
  * cannot confirm such a response, so this protocol and `ORIGIN_TIME_PROTOCOL` are replaced with each `SHARING_RULES`.
  */
-export const MISS_PROTOCOL = streamProtocol({
+export const PARENT_PROTOCOL = streamProtocol({
   name: 'shield',
   id: '/presage/shield/3',
   concurrency: 2 * RESPONSES_MAX,

@@ -11,7 +11,7 @@ import type { Replay } from './replay.ts';
 /** Time for which the daemon collects requests before it looks at them, s. */
 const BATCH_S = 0.1;
 
-/** Simulates the daemon's tracker. Each PoP has its own request sequences, and queries to peers take time. */
+/** Simulates the daemon's sequence predictor. Each PoP has its own request sequences, and queries to peers take time. */
 export class ReplayedSequences {
   readonly #replay: Replay;
   readonly #pops: readonly Utility[];

@@ -6,9 +6,9 @@ import type { Streams } from '../../../protocol/core/ports/streams.ts';
 import {
   CLEARANCE_PROTOCOL,
   type Clearance,
+  FRONT_PROTOCOL,
+  type FrontAddress,
   type FrontKind,
-  PARENT_PROTOCOL,
-  type Parent,
 } from '../../../protocol/purge/invalidation/fronts.ts';
 import type { Endpoint } from '../../config/units.ts';
 import type { Front } from './front.ts';
@@ -30,17 +30,17 @@ export interface ClusterFrontsDeps {
 /** The fronts of all PoPs. A PoP without a front also needs them, because its purges must clear the others. */
 export class ClusterFronts {
   readonly own: Front | undefined;
-  readonly #self: Parent | null;
+  readonly #self: FrontAddress | null;
   readonly #deps: ClusterFrontsDeps;
   /** Valid while a peer stays connected, so that purges cost no further call to PoPs without a front. */
-  readonly #parents = new Map<PopId, Promise<Parent | null>>();
+  readonly #parents = new Map<PopId, Promise<FrontAddress | null>>();
 
   constructor(own: Front | undefined, listen: Endpoint | undefined, deps: ClusterFrontsDeps) {
     this.own = own;
     this.#self = own && listen ? { kind: own.settings.kind, ...listen } : null;
     this.#deps = deps;
     deps.peers.watch((peer) => this.#parents.delete(peer));
-    deps.streams.handle(PARENT_PROTOCOL, async () => this.#self);
+    deps.streams.handle(FRONT_PROTOCOL, async () => this.#self);
     if (own) deps.streams.handle(CLEARANCE_PROTOCOL, (_from, waitMs) => own.leases.clearance(waitMs));
   }
 
@@ -84,11 +84,10 @@ export class ClusterFronts {
     return { host, port: parent.port };
   }
 
-  async #parentAt(pop: PopId): Promise<Parent | null> {
+  async #parentAt(pop: PopId): Promise<FrontAddress | null> {
     const { streams, peers } = this.#deps;
     if (pop === peers.self) return this.#self;
-    const parent =
-      this.#parents.get(pop) ?? streams.call(pop, PARENT_PROTOCOL, null, { deadlineMs: CALL_MS });
+    const parent = this.#parents.get(pop) ?? streams.call(pop, FRONT_PROTOCOL, null, { deadlineMs: CALL_MS });
     this.#parents.set(pop, parent);
     parent.catch(() => this.#parents.delete(pop));
     return parent;

@@ -25,7 +25,7 @@ import { DEMAND_PROTOCOL, HANDOVER_PROTOCOL } from '../../../protocol/placement/
 import { LOCATION_PROTOCOL } from '../../../protocol/placement/location-messages.ts';
 import { SEQUENCE_PROTOCOL } from '../../../protocol/placement/sequences/messages.ts';
 import { PURGE_ARCHIVE_PROTOCOL } from '../../../protocol/purge/invalidation/batch.ts';
-import { CLEARANCE_PROTOCOL, PARENT_PROTOCOL } from '../../../protocol/purge/invalidation/fronts.ts';
+import { CLEARANCE_PROTOCOL, FRONT_PROTOCOL } from '../../../protocol/purge/invalidation/fronts.ts';
 import { PURGE_LOG_PROTOCOL } from '../../../protocol/purge/invalidation/purge-log.ts';
 import { TOKENS_PROTOCOL } from '../../../protocol/purge/invalidation/tokens.ts';
 import { WRITES_PROTOCOL } from '../../../protocol/purge/invalidation/write-log.ts';
@@ -35,7 +35,7 @@ import { DIGEST_PROTOCOL } from '../../../protocol/replication/catalogue/digests
 import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../../protocol/replication/catalogue/messages.ts';
 import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
-import { MISS_PROTOCOL, ORIGIN_TIME_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
+import { ORIGIN_TIME_PROTOCOL, PARENT_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
 import {
   PRELOAD_FILE_PROTOCOL,
   PRELOAD_PAGE_PROTOCOL,
@@ -68,7 +68,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   NAME_PROTOCOL,
   NOTICES_PROTOCOL,
   ORIGIN_TIME_PROTOCOL,
-  PARENT_PROTOCOL,
+  FRONT_PROTOCOL,
   PAST_PROTOCOL,
   PUBLICATION_PROTOCOL,
   PURGE_ARCHIVE_PROTOCOL,
@@ -78,7 +78,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   PRELOAD_PAGE_PROTOCOL,
   REMOVAL_PROTOCOL,
   REPLICA_PROTOCOL,
-  MISS_PROTOCOL,
+  PARENT_PROTOCOL,
   SITES_PROTOCOL,
   CHECKS_PROTOCOL,
   STANDING_PROTOCOL,
@@ -94,7 +94,7 @@ export const AWAITED_PROTOCOLS: readonly StreamProtocol[] = [
   NAME_PROTOCOL,
   REMOVAL_PROTOCOL,
   REPLICA_PROTOCOL,
-  MISS_PROTOCOL,
+  PARENT_PROTOCOL,
 ];
 export const TOPICS: readonly GossipTopic[] = [
   CONSENSUS_TOPIC,

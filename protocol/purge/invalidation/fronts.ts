@@ -8,7 +8,7 @@ export const FRONT_KINDS = ['nginx', 'varnish', 'ats', 'lease'] as const;
 export type FrontKind = (typeof FRONT_KINDS)[number];
 
 /** The kind of a PoP's front, and the address on which the PoP serves it. */
-export interface Parent {
+export interface FrontAddress {
   readonly kind: FrontKind;
   readonly host: string;
   readonly port: number;
@@ -25,7 +25,7 @@ export interface Clearance {
 }
 
 /** Asks whether a PoP has a front. */
-export const PARENT_PROTOCOL = streamProtocol({
+export const FRONT_PROTOCOL = streamProtocol({
   name: 'parent',
   id: '/presage/parent/1',
   concurrency: 2,
@@ -38,8 +38,8 @@ export const PARENT_PROTOCOL = streamProtocol({
   reply: messageCodec(
     'parent',
     v.nullable(v.strictTuple([v.pipe(text(16), v.picklist(FRONT_KINDS)), text(255), uint(65_535)])),
-    (parent: Parent | null) => parent && [parent.kind, parent.host, parent.port],
-    (row): Parent | null => row && { kind: row[0], host: row[1], port: row[2] },
+    (parent: FrontAddress | null) => parent && [parent.kind, parent.host, parent.port],
+    (row): FrontAddress | null => row && { kind: row[0], host: row[1], port: row[2] },
   ),
 });
 

@@ -5,7 +5,7 @@ import { PAST_PROTOCOL } from '../../../protocol/demand/past.ts';
 import { HANDOVER_PROTOCOL } from '../../../protocol/placement/demand-transfer.ts';
 import { PURGE_ARCHIVE_PROTOCOL } from '../../../protocol/purge/invalidation/batch.ts';
 import { DIGEST_PROTOCOL } from '../../../protocol/replication/catalogue/digests.ts';
-import { MISS_PROTOCOL, ORIGIN_TIME_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
+import { ORIGIN_TIME_PROTOCOL, PARENT_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
 import { ROUTING_TOPIC, type RoutingReport } from '../../../protocol/routing/report.ts';
 import { divide } from '../../../protocol/routing/shares.ts';
 import { founder, key16, START } from '../../property/consensus/decision/cluster.ts';
@@ -82,7 +82,7 @@ export const reportTargets: readonly Target[] = [
   callTarget(DIGEST_PROTOCOL, 7),
   callTarget(ORIGIN_TIME_PROTOCOL, { times: [[site, 5, 9]], areAll: true }),
   codecTarget('handover-reply', HANDOVER_PROTOCOL.reply, [[{ key16: key16(1), site, size: 9, rate: 2 }]]),
-  codecTarget('parent-end', MISS_PROTOCOL.reply, [[['server-timing', 'a']]]),
+  codecTarget('parent-end', PARENT_PROTOCOL.reply, [[['server-timing', 'a']]]),
   codecTarget('purge-archive-reply', PURGE_ARCHIVE_PROTOCOL.reply, [
     { progress: new Map([[`${pop}.7`, 2]]), batches: [[new Uint8Array(8), new Uint8Array(64)]] },
   ]),

@@ -38,7 +38,7 @@ import {
 import { variantId } from '../../../protocol/replication/catalogue/versions.ts';
 import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
 import { NAME_PROTOCOL, REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
-import { MISS_PROTOCOL, PARENT_NOTICE } from '../../../protocol/replication/parent-messages.ts';
+import { PARENT_NOTICE, PARENT_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
 import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
 import { founder, genesis, key16, operator, START } from '../../property/consensus/decision/cluster.ts';
 import { SIGNATURE } from '../../support/signatures.ts';
@@ -299,7 +299,7 @@ export const wireTargets: readonly Target[] = [
     name: 'child-calls',
     shape,
     seeds: [
-      MISS_PROTOCOL.request.encode({
+      PARENT_PROTOCOL.request.encode({
         id: 1,
         until: 9,
         request: {
@@ -311,9 +311,9 @@ export const wireTargets: readonly Target[] = [
           stripped: { isPersonal: true, expected: { length: 3, fingerprint: '200' } },
         },
       }),
-      MISS_PROTOCOL.request.encode({ id: 1, until: 99 }),
+      PARENT_PROTOCOL.request.encode({ id: 1, until: 99 }),
     ],
-    run: roundTrip(MISS_PROTOCOL.request.decode, MISS_PROTOCOL.request.encode),
+    run: roundTrip(PARENT_PROTOCOL.request.decode, PARENT_PROTOCOL.request.encode),
   },
   {
     name: 'parent-notices',

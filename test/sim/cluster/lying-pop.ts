@@ -1,7 +1,7 @@
 import { sign } from 'node:crypto';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
-import { MISS_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
+import { PARENT_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
 import { LIES, Liar, type Lie } from '../consensus/liar.ts';
 import type { Tampering } from '../world/network.ts';
 import type { PlannerTamperings, SharedWork } from '../world/planner.ts';
@@ -106,7 +106,8 @@ class TamperedNetwork implements Tampering {
   }
 
   reply(protocol: string, honest: Uint8Array, _to: number, request: Uint8Array): Uint8Array | undefined {
-    if (protocol === MISS_PROTOCOL.name && this.#isBelieved(request)) return this.#breakOff(honest, request);
+    if (protocol === PARENT_PROTOCOL.name && this.#isBelieved(request))
+      return this.#breakOff(honest, request);
     if (this.#misbehaviors.has('deaf') && this.#draws.chance(0.5)) return undefined;
     const corrupts = this.#misbehaviors.has('corrupt') && CONTENT.has(protocol) && this.#draws.chance(0.7);
     const bytes = protocol === 'replica' ? forgeReplies(honest, this.#forge) : honest;
@@ -117,7 +118,7 @@ class TamperedNetwork implements Tampering {
 
   /** A site without `verify` believes its parents, as SECURITY.md says. Any other must never serve what they stream. */
   #isBelieved(call: Uint8Array): boolean {
-    const { request } = MISS_PROTOCOL.request.decode(call);
+    const { request } = PARENT_PROTOCOL.request.decode(call);
     const site = this.#charter.sites.find(({ hosts }) => request?.key.startsWith(`${hosts[0]}/`));
     return site !== undefined && (site.verify ?? 'none') === 'none';
   }

@@ -17,7 +17,7 @@ import { DEMAND_PROTOCOL, HANDOVER_PROTOCOL } from '../../../protocol/placement/
 import { SEQUENCE_PROTOCOL } from '../../../protocol/placement/sequences/messages.ts';
 import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
-import { MISS_PROTOCOL, ORIGIN_TIME_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
+import { ORIGIN_TIME_PROTOCOL, PARENT_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
 import {
   PRELOAD_FILE_PROTOCOL,
   PRELOAD_PAGE_PROTOCOL,
@@ -232,7 +232,7 @@ const QUESTIONS = [
   question(REMOVAL_PROTOCOL, () => key16At(SCRIPT), Boolean),
   question(REPLICA_PROTOCOL, () => [{ key16: key16At(POPULAR[0]!), variant: undefined }]),
   question(
-    MISS_PROTOCOL,
+    PARENT_PROTOCOL,
     () => {
       const key = (STALE_HOST + pathOf('guessed')) as ResourceKey;
       return {

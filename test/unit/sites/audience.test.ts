@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { PopId, SiteId } from '../../../protocol/core/ids.ts';
-import { MISS_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
+import { PARENT_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { charterOf } from '../../sim/cluster/operator.ts';
 import { audienceOf } from '../../support/audience.ts';
@@ -32,6 +32,6 @@ describe('Audience', () => {
 
   it('gives new work only to allowed peers that are not drained, and speak the protocol', () => {
     expect(audienceWith(LISTED).peers(SITE)).toEqual(['inside', 'older']);
-    expect(audienceWith(LISTED).peers(SITE, MISS_PROTOCOL)).toEqual(['inside']);
+    expect(audienceWith(LISTED).peers(SITE, PARENT_PROTOCOL)).toEqual(['inside']);
   });
 });

@@ -9,7 +9,7 @@ import {
   type ChildCall,
   type ChildRequest,
   type Discarded,
-  MISS_PROTOCOL,
+  PARENT_PROTOCOL,
   type ParentEnd,
   type ParentHead,
   RESPONSES_MAX,
@@ -54,7 +54,9 @@ export interface ChildrenDeps extends Pick<Child, 'passedOn'> {
 /** Makes this PoP a parent. A child's request takes the path of a client's from the lookup on, and is not counted. */
 export function serveChildren(deps: ChildrenDeps): Children {
   const children = new Children(deps);
-  deps.streams.handle(MISS_PROTOCOL, (from, call, signal, send) => children.answer(from, call, signal, send));
+  deps.streams.handle(PARENT_PROTOCOL, (from, call, signal, send) =>
+    children.answer(from, call, signal, send),
+  );
   return children;
 }
 

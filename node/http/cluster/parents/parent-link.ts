@@ -7,7 +7,7 @@ import type { FetchTimes } from '../../../../protocol/placement/fetch-times.ts';
 import {
   type ChildRequest,
   HEARTBEAT_MS,
-  MISS_PROTOCOL,
+  PARENT_PROTOCOL,
   RESPONSES_MAX,
 } from '../../../../protocol/replication/parent-messages.ts';
 import type { PeerWatchdog } from '../../../p2p/replication/watchdog.ts';
@@ -80,7 +80,7 @@ export class ParentLink {
       windowBytes: () => this.#windowBytes(),
       allow: (until) =>
         void streams
-          .call(this.pop, MISS_PROTOCOL, { id, until }, { deadlineMs: options.pauseMs })
+          .call(this.pop, PARENT_PROTOCOL, { id, until }, { deadlineMs: options.pauseMs })
           .catch((error) => response.fail(coded(error))),
     });
     const onPart = (bytes: Uint8Array) => {
@@ -91,7 +91,7 @@ export class ParentLink {
     this.#open.set(response, { ...options, progress: 0, pausedMs: 0 });
     this.#cancelTick ??= clock.after(TICK_MS, this.#tick);
     void streams
-      .call(this.pop, MISS_PROTOCOL, { id, until, request }, { deadlineMs: DEADLINE_MS, signal, onPart })
+      .call(this.pop, PARENT_PROTOCOL, { id, until, request }, { deadlineMs: DEADLINE_MS, signal, onPart })
       .catch(coded)
       .then((end) => {
         this.#open.delete(response);
