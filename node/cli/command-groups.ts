@@ -5,7 +5,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Commands to run a PoP:': ['start', 'config', 'doctor', 'drain', 'undrain', 'store', 'front'],
   'Commands to manage a cluster:': ['invite', 'keys', 'join', 'apply', 'changes', 'rollback', 'export'],
   'Commands for rules:': ['rules', 'advise', 'checks'],
-  'Commands for monitoring:': ['status', 'overview', 'sites', 'top', 'tail', 'peers', 'dashboard'],
+  'Commands for monitoring:': ['status', 'overview', 'sites', 'gain', 'top', 'tail', 'peers', 'dashboard'],
   'Commands for cached content:': [
     'purge',
     'purges',

@@ -123,6 +123,7 @@ export function createEdge(
       logLifetimes(served.site.id, pop.waits.count(served.site.id, served.count ?? 1, now, served.bytes));
       // A new replica without its first request would seem worthless, and a replica unused.
       const isCold = served.hit === 'miss' || served.hit === 'peer' || served.mirrored;
+      if (isCold) pop.gains.served(served);
       const count = served.weight ?? (isCold ? 1 : sampler.weigh(now));
       if (count === 0) return;
       pop.routing.requestedBy(served.clientAddress ?? '', now);
@@ -133,6 +134,7 @@ export function createEdge(
     observeSlice: (seen) => void pop.observations.push(demandOfEdge(seen, names)),
     isExpectedWithin: (key16, periodMs) => store.utility.isExpectedWithin(key16, periodMs, demand.now()),
     isUnusedReplica: (key16) => store.utility.isUnusedReplica(key16),
+    fetchingAhead: (key16, done) => pop.gains.fetching(key16, done),
     prefetch: (parts) => void pop.actors().replicator.tell({ type: 'parts', parts }),
     watch: (requested, served) => indexUses.served(requested, served),
     regionOf: (address) => {

@@ -16,6 +16,7 @@ import type { ClusterDocuments } from '../cluster/documents.ts';
 import type { Network } from '../p2p/network/network.ts';
 import type { Store } from '../storage/storage.ts';
 import type { Capacity } from './capacity.ts';
+import type { Gains } from './gains.ts';
 import type { OwnRouting } from './routing.ts';
 import type { Traffic } from './traffic.ts';
 
@@ -39,6 +40,7 @@ export interface PopBase extends Estimates {
   readonly capacity: Capacity;
   readonly observations: ObservationBuffer;
   readonly traffic: Traffic;
+  readonly gains: Gains;
   readonly waits: WaitLedger;
   nameOf(pop: PopId): string | undefined;
 }

@@ -78,6 +78,7 @@ import { Capacity } from './capacity.ts';
 import { type AutomaticCertificates, openCertificates } from './certificates.ts';
 import { ClockWatch } from './clock-watch.ts';
 import { createEdge } from './edge.ts';
+import { Gains } from './gains.ts';
 import { defaultAudience } from './migrations/audience.ts';
 import { migrateOrigins } from './migrations/origins.ts';
 import { MisdatedResponses } from './misdated.ts';
@@ -260,6 +261,7 @@ export async function startPop(
     capacity,
     observations,
     traffic,
+    gains: new Gains(store.utility, world),
     waits,
     ...estimates,
     ...connections,
@@ -310,7 +312,7 @@ export async function startPop(
     resources: { sites, names },
     location,
     planning: planningOf(config, identity, operator, platform, world),
-    replication: copyingOf(config, edge, puller),
+    replication: copyingOf(config, edge, puller, base.gains),
     watching,
     releasing,
     certifying,
@@ -524,12 +526,16 @@ function planningOf(
   };
 }
 
-const copyingOf = (config: PopConfig, edge: Edge, puller: Puller): ReplicationPort => ({
+const copyingOf = (config: PopConfig, edge: Edge, puller: Puller, gains: Gains): ReplicationPort => ({
   bytesPerSecond: config.mirror.bandwidth,
   makesBackgroundRequests: config.http.ownRequests === 'on',
   paceOf: (site) => edge.core.context.background.ofServers(mainOriginsOf(site)).pace,
   copy: (site, name, options) => edge.replication.copy(site, name, options),
-  pull: async (request, holders) => (await puller.pull(request, holders))?.stored,
+  pull(request, holders) {
+    const stored = puller.pull(request, holders).then((arriving) => arriving?.stored);
+    if (request.source !== 'client') gains.pulling(request.key16, stored);
+    return stored;
+  },
   isShareable: (replica) => edge.parse(replica).isReusable,
   clientHeadersOf: (replica) => edge.parse(replica).clientHeaders,
   repeatableMs: (site, replica) => edge.replication.repeatableMs(site, replica),

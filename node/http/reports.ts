@@ -162,6 +162,7 @@ export class Reports {
         kind === 'revalidated' || kind === 'pass' || (kind === 'miss' && source.isCollapsed === false),
       at,
       waitMs,
+      durationMs,
       shareable,
       query: resolved.hasQuery,
       count,

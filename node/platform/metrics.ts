@@ -148,6 +148,11 @@ export class MetricsRegistry implements Metrics {
       .reduce((sum, entry) => sum + entry.value, 0);
   }
 
+  /** Values of a counter by its only label. */
+  valuesBy<N extends CounterName>(name: N, label: keyof LabelsOf<N> & string): Map<string, number> {
+    return new Map(this.#valuesOf(name).map(({ labels, value }) => [String(labels[label]), value]));
+  }
+
   /** Counts of `errors_total` by code, highest first. */
   async errors(): Promise<readonly { code: string; count: number }[]> {
     return this.#valuesOf('errors_total')

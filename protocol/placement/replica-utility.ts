@@ -6,6 +6,7 @@ import { isFamily } from '../demand/publication.ts';
 import type { Summary } from '../demand/summary.ts';
 import type { Observation } from '../demand/window.ts';
 import { isShadowKey } from '../sites/shadow-rules.ts';
+import { type AvoidedMiss, avoidedMiss, type FirstUse } from './avoided-miss.ts';
 import { EvictionUtility } from './eviction-utility.ts';
 import { accountOf, Families, type FamilyScope, type NewFile } from './families.ts';
 import { FetchTimes } from './fetch-times.ts';
@@ -19,6 +20,7 @@ import {
   type ReplicationCounts,
   type ReplicationKind,
   type ReplicationOutcome,
+  type UnusedReplica,
 } from './replication-accounts.ts';
 import type { ResourceNumbers } from './resource-numbers.ts';
 import { SizeGuesses } from './size-guesses.ts';
@@ -399,6 +401,18 @@ export class ReplicaUtility {
   isUnusedReplica(key16: Key16): boolean {
     const resource = this.#numbers.find(key16);
     return resource !== undefined && this.#utility.copies.get(resource) !== undefined;
+  }
+
+  /** Returns a replica for which no request has been counted yet, and the miss that its first use replaces. */
+  firstUse(
+    key16: Key16,
+    use: FirstUse,
+    now: number,
+  ): { replica: UnusedReplica; miss: AvoidedMiss } | undefined {
+    const resource = this.#numbers.find(key16);
+    if (resource === undefined) return undefined;
+    const replica = this.#utility.copies.get(resource);
+    return replica && { replica, miss: avoidedMiss(this.#tracked, resource, use, now / 1000) };
   }
 
   /** Expected time to the first byte if the resource were not stored here, ms. */

@@ -172,18 +172,20 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await page.getByRole('slider').first().press('End');
     await press('ArrowLeft');
     const moments = await page.locator('h3 .soft').allTextContents();
-    expect(moments).toEqual(Array(4).fill(expect.stringMatching(/^at .*\d\d:\d\d/)));
+    expect(moments).toEqual(Array(1).fill(expect.stringMatching(/^at .*\d\d:\d\d/)));
     await page.waitForResponse((response) => response.request().postData()?.includes('history') ?? false);
     await press('ArrowLeft');
     expect(await page.locator('h3 .soft').allTextContents()).not.toEqual(moments);
   });
 
-  it('shows the saving first, and leads from errors to their URL, its cause and its live requests', async () => {
+  it('shows the gain first, and leads from errors to their URL, its cause and its live requests', async () => {
     origin.failing.add('/cart&lt;b');
     const fail = () => get(1, '/cart&lt;b?token=secret');
     await fail();
     await page.reload();
-    await shows('h2 >> nth=0', /^Saved.*Clients got/s);
+    await shows('h2 >> nth=0', /^Gain/);
+    await shows('h2 >> nth=1', /^Saved.*Clients got/s);
+    await shows('p.lead', /without replication.*PoPs sent each other/s);
     await shows('.urls tr', /cart&lt;b\?token=….*pop1.*500 from the origin/s);
     await page.getByRole('link', { name: 'All errors' }).click();
     await shows('h1', 'the most errors');
@@ -230,7 +232,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await shows('h2', /Version 1\s+by operator.key/);
     await expectAccessible(page);
     await openView(page, '#/');
-    for (const name of ['overview', 'history', 'spread', 'top', 'tail'] as const)
+    for (const name of ['overview', 'gain', 'history', 'spread', 'top', 'tail'] as const)
       expect(v.safeParse(METHODS[name].result, await rpc().call(name, {})).issues).toBeUndefined();
   });
 

@@ -6,9 +6,10 @@ import type { Spread } from '../rpc/methods/spread.ts';
 import type { TailResult as Tail, TailQuery } from '../rpc/methods/tail.ts';
 import type { TopResult as Top } from '../rpc/methods/top.ts';
 import type { CheckResults as Checks } from '../rpc/results/checks.ts';
+import type { Gain } from '../rpc/results/gain.ts';
 
 export type { OverviewProblem, PopRow } from '../rpc/methods/overview.ts';
-export type { Changes, Checks, HistoryResult, Overview, Sites, Spread, Tail, Top };
+export type { Changes, Checks, Gain, HistoryResult, Overview, Sites, Spread, Tail, Top };
 
 interface Named {
   readonly name: string;
@@ -32,6 +33,7 @@ export interface Api {
   overview: { params: Record<string, never>; result: Overview };
   history: { params: { pop?: string; spanMs: number }; result: HistoryResult };
   sites: { params: { site?: string; match?: string; limit?: number; spanMs: number }; result: Sites };
+  gain: { params: { site?: string; limit: number }; result: Gain };
   top: { params: { by: Top['by']; site?: string; limit: number; spanMs?: number }; result: Top };
   tail: { params: TailQuery; result: Tail };
   checks: { params: { site?: string }; result: Checks };

@@ -22,12 +22,13 @@ export async function askPops<Request, Reply>(
   protocol: StreamProtocol<Request, Reply>,
   request: Request,
   own: (request: Request) => Reply,
+  deadlineMs = DEADLINE_MS,
 ): Promise<Replies<Reply>> {
   const connected = new Set(peers.connected());
   const ask = async ({ id }: NamedPop): Promise<Reply | undefined> => {
     if (id === peers.self) return own(request);
     if (!connected.has(id) || !streams.speaks(id, protocol)) return undefined;
-    return streams.call(id, protocol, request, { deadlineMs: DEADLINE_MS }).catch(() => undefined);
+    return streams.call(id, protocol, request, { deadlineMs }).catch(() => undefined);
   };
   const all = await Promise.all(pops.map(async (pop) => ({ pop: pop.name, reply: await ask(pop) })));
   return {

@@ -2,6 +2,7 @@ import type { ActorRef } from '../../../actors/kernel/actor.ts';
 import type { Supervisor } from '../../../actors/kernel/supervisor.ts';
 import { INTENSITY } from '../../../actors/supervision/intensity.ts';
 import { CHECKS_PROTOCOL } from '../../../protocol/admin/checks/messages.ts';
+import { GAIN_PROTOCOL } from '../../../protocol/admin/monitoring/gain-ledger.ts';
 import { COPIES_PROTOCOL } from '../../../protocol/admin/monitoring/messages.ts';
 import { SITES_PROTOCOL, type SitesRequest } from '../../../protocol/admin/monitoring/site-messages.ts';
 import type { Key16, PopId } from '../../../protocol/core/ids.ts';
@@ -15,7 +16,9 @@ import type { TopQuery, TopResult } from '../rpc/methods/top.ts';
 import type { CheckResults } from '../rpc/results/checks.ts';
 import type { Reported } from '../rpc/results/clients.ts';
 import type { ClusterHealth } from '../rpc/results/cluster-health.ts';
+import type { Gain, GainQuery } from '../rpc/results/gain.ts';
 import { clusterChecks, ownChecks } from './checks.ts';
+import { GainReporter } from './gain.ts';
 import type { MonitorParts } from './parts.ts';
 import {
   type MonitorSurvey,
@@ -48,6 +51,7 @@ export class Monitor {
   readonly #parts: MonitorParts;
   readonly #replications: ReplicationLog;
   readonly #sites: SiteReporter;
+  readonly #gains: GainReporter;
   readonly #requests: RequestViews;
   readonly #actor: ActorRef<RecorderMessage>;
   readonly #supervisor: Supervisor;
@@ -65,11 +69,13 @@ export class Monitor {
     streams.handle(COPIES_PROTOCOL, (_from, keys) => this.#describe(keys));
     this.#sites = new SiteReporter(parts);
     streams.handle(SITES_PROTOCOL, async (_from, request) => this.#sites.report(request));
+    this.#gains = new GainReporter(parts);
+    streams.handle(GAIN_PROTOCOL, async (_from, request) => this.#gains.report(request));
     streams.handle(CHECKS_PROTOCOL, async (from, request) => ownChecks(parts, from, request));
     this.#requests = new RequestViews(parts);
     this.#actor = system.reference('monitor', { capacity: 4_096, overflow: 'refuse' });
     system.run<RecorderMessage, RecorderInput>(this.#actor, (context) => {
-      const recorder = new Recorder(parts, this.#replications, this.#sites, context);
+      const recorder = new Recorder(parts, this.#replications, this.#sites, this.#gains, context);
       this.#recorder = recorder;
       return recorder;
     });
@@ -98,6 +104,14 @@ export class Monitor {
     const { sitesOf } = await import('./sites.ts');
     const own = (request: SitesRequest) => this.#sites.report(request);
     return sitesOf(this.#parts, (await this.#survey()).pops, own, query);
+  }
+
+  gain(query: GainQuery): Promise<Gain> {
+    return this.#gains.ofCluster(query);
+  }
+
+  recentGain(): ReturnType<GainReporter['forStatus']> {
+    return this.#gains.forStatus();
   }
 
   async top(query: TopQuery): Promise<TopResult> {

@@ -1,4 +1,5 @@
 import type { Actors } from '../../../actors/supervision/actors.ts';
+import type { GainLedger } from '../../../protocol/admin/monitoring/gain-ledger.ts';
 import type { Gossip } from '../../../protocol/core/ports/gossip.ts';
 import type { Peers } from '../../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../../protocol/core/ports/streams.ts';
@@ -30,6 +31,7 @@ export interface MonitorParts extends World, Naming, Pick<MethodNeeds, 'census' 
   readonly edge: Pick<Edge, 'checks' | 'core' | 'parse' | 'responses'>;
   readonly events: EventHub;
   readonly failures: SiteFailures;
+  readonly gains: { readonly ledger: GainLedger };
   readonly gossip: Gossip;
   readonly identity: Identity;
   readonly incidents: Pick<Incidents, 'sample'>;

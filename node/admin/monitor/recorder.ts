@@ -12,6 +12,7 @@ import type { Reported } from '../rpc/results/clients.ts';
 import type { ClusterHealth } from '../rpc/results/cluster-health.ts';
 import { popName } from '../rpc/results/names.ts';
 import { Archive } from './archive.ts';
+import type { GainReporter } from './gain.ts';
 import { CURRENT_INTERVALS, MonitoredPops } from './members.ts';
 import type { MonitorParts } from './parts.ts';
 import { linkProblems, type MonitoredPopState, popStates } from './pops.ts';
@@ -59,6 +60,7 @@ export class Recorder implements Behavior<RecorderInput> {
   readonly #reporter: Reporter;
   readonly #replications: ReplicationLog;
   readonly #sites: SiteReporter;
+  readonly #gains: GainReporter;
   readonly #members: MonitoredPops;
   readonly #removed: PopId[] = [];
   readonly #loaded: Promise<void>;
@@ -71,6 +73,7 @@ export class Recorder implements Behavior<RecorderInput> {
     parts: MonitorParts,
     copies: ReplicationLog,
     sites: SiteReporter,
+    gains: GainReporter,
     context: ActorContext<RecorderInput>,
   ) {
     const { clock, events, gossip, peers, store } = parts;
@@ -80,6 +83,7 @@ export class Recorder implements Behavior<RecorderInput> {
     this.#reporter = new Reporter(parts);
     this.#replications = copies;
     this.#sites = sites;
+    this.#gains = gains;
     this.#members = new MonitoredPops((pop, member) => {
       if (member)
         events.emit('peer', { pop, name: popName(parts, pop), state: member.isUp ? 'back' : 'lost' });
@@ -122,6 +126,7 @@ export class Recorder implements Behavior<RecorderInput> {
 
   async stop(): Promise<void> {
     await Promise.allSettled([this.#saving]);
+    await Promise.allSettled([this.#gains.save()]);
   }
 
   release(): void {
@@ -231,12 +236,10 @@ export class Recorder implements Behavior<RecorderInput> {
     // The clock may have jumped.
     const buckets = this.#history.add(Math.max(this.#recordedAt, now - this.#maxWaitMs), now, rates);
     this.#recordedAt = now;
-    this.#saving = this.#archive.save(
-      buckets,
-      this.#sites.takeChanged(),
-      this.#members.all,
-      this.#removed.splice(0),
-    );
+    this.#saving = Promise.all([
+      this.#archive.save(buckets, this.#sites.takeChanged(), this.#members.all, this.#removed.splice(0)),
+      this.#gains.save(),
+    ]);
     yield* wait(this.#saving);
   }
 }

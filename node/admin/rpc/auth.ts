@@ -17,6 +17,7 @@ export const READ_METHODS: ReadonlySet<string> = new Set<MethodName | 'rpc.disco
   'status',
   'overview',
   'sites',
+  'gain',
   'top',
   'tail',
   'peers',

@@ -40,6 +40,7 @@ export const PARTS = {
   popStates: 1,
   traffic: 2,
   siteHistory: 1,
+  gains: 1,
   certificates: 2,
   watches: 1,
   indexVersions: 1,

@@ -32,7 +32,7 @@ import { VARIANT_LENGTH_MAX } from '../semantics/vary.ts';
 import type { EdgeCluster } from './cluster.ts';
 import { EquivalentUrls } from './equivalent-urls.ts';
 import type { LeaseIssuer } from './lease-issuer.ts';
-import type { Demand, Served, ServedRequest } from './observation.ts';
+import type { Demand, FetchedAhead, Served, ServedRequest } from './observation.ts';
 import { PartialResponses } from './partial-responses.ts';
 import { ProxiedStreams } from './proxied-streams.ts';
 import { RepeatedHeaders } from './repeated-headers.ts';
@@ -275,6 +275,8 @@ export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'd
   readonly isExpectedWithin?: (key16: Key16, periodMs: number) => boolean;
   /** Whether a resource was replicated or prefetched, and no request for it has been counted yet. */
   readonly isUnusedReplica?: (key16: Key16) => boolean;
+  /** Receives each fetch for replication when it begins. `done` never rejects. */
+  readonly fetchingAhead?: (key16: Key16, done: Promise<FetchedAhead | undefined>) => void;
   /** Receives resources that clients will probably request next. */
   readonly prefetch: (parts: readonly Part[]) => void;
   /** Receives the responses of sites that watch indexes. */

@@ -1,5 +1,6 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Key16, RegionId, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
 import type { Client } from '../admission/client.ts';
 import type { CountedRequest } from '../admission/request.ts';
 import type { RequestHead } from '../messages/messages.ts';
@@ -51,6 +52,8 @@ export interface ServedRequest {
   readonly at: number;
   /** Time until the response head was written, real ms. */
   readonly waitMs: number;
+  /** Time until the last byte was written, real ms. */
+  readonly durationMs: number;
   /**
    * Whether the request may be reported to other PoPs, which may then request the URL on their own: it had no
    * credential for the origin, and its response can be reused for other clients.
@@ -66,7 +69,16 @@ export interface ServedRequest {
 }
 
 /** The part of a report that counts as demand. */
-export type Demand = Omit<ServedRequest, 'status' | 'hit' | 'mirrored' | 'waitMs'>;
+export type Demand = Omit<ServedRequest, 'status' | 'hit' | 'mirrored' | 'waitMs' | 'durationMs'>;
+
+/** The result of a fetch for replication. */
+export interface FetchedAhead {
+  readonly replica: Replica;
+  /** Bytes of the body that were received; 0 for a revalidation. */
+  readonly bytes: number;
+  /** Whether the origin was asked, also through a parent. */
+  readonly isFromOrigin: boolean;
+}
 
 /** The result of serving a request. */
 export interface Served extends Pick<ServedRequest, 'status' | 'bytes' | 'size' | 'count' | 'weight'> {

@@ -76,6 +76,10 @@ export const isPulledFromParent = ({ purpose, resolved, replication }: FillReque
 export const isOwnRequest = ({ isBackground, purpose }: FillRequest): boolean =>
   isBackground || purpose === 'audit';
 
+/** Whether a fill is replication that this PoP or its child has decided on. A preload is the operator's decision. */
+export const isAhead = ({ source, purpose }: FillRequest): boolean =>
+  source !== 'client' && purpose !== 'release' && purpose !== 'index';
+
 /** Returns the only status that a fill may store, if there is one. */
 export function requiredStatusOf({
   purpose,

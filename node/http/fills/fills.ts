@@ -12,6 +12,7 @@ import type { Requester } from '../admission/quotas.ts';
 import { ABANDONED } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { heldAfterFailure } from '../cache/lookup.ts';
+import type { FetchedAhead } from '../cache/observation.ts';
 import {
   type Fetched,
   isReusable,
@@ -30,7 +31,7 @@ import { Cacheability } from './cacheability.ts';
 import { CommonVariants } from './common-variants.ts';
 import { endOf } from './endless.ts';
 import { Fill, type FillOutcome, type FillRequest, type Uncacheable } from './fill.ts';
-import { isOwnRequest, reportResponse, requiredStatusOf } from './fill-request.ts';
+import { isAhead, isOwnRequest, reportResponse, requiredStatusOf } from './fill-request.ts';
 import { FillWriter } from './fill-writer.ts';
 import { Lock } from './lock.ts';
 import { Manifests } from './manifests.ts';
@@ -184,6 +185,7 @@ export class Fills {
       lock,
     );
     fill.route = this.#upstream.routeOf(request);
+    if (isAhead(request)) this.#context.deps.fetchingAhead?.(fill.key16, fetchedAhead(fill));
     if (!request.replication) fill.hurry();
     if (!request.uncollapsed && !lock) this.#publish(fill, this.nameOf(request));
     return fill;
@@ -474,5 +476,14 @@ export class Fills {
 
 /** Whether the origin has confirmed the client's own copy. That does not show whether the response may be stored. */
 const isUpToDate = ({ status }: Fetched['response']): boolean => status === 304;
+
+async function fetchedAhead(fill: Fill): Promise<FetchedAhead | undefined> {
+  const [outcome, replica] = await Promise.all([fill.outcome, fill.done]);
+  if (!replica) return undefined;
+  if (outcome.kind === 'streaming')
+    return { replica, bytes: replica.size, isFromOrigin: !outcome.isFromPeer };
+  const isFromPeer = outcome.kind === 'stored' && outcome.how === 'peer';
+  return { replica, bytes: isFromPeer ? replica.size : 0, isFromOrigin: !isFromPeer };
+}
 
 const groupOf = (key16: Key16): number => hash32(key16) % CHANGE_GROUPS;

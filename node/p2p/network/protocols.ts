@@ -1,4 +1,5 @@
 import { CHECKS_PROTOCOL } from '../../../protocol/admin/checks/messages.ts';
+import { GAIN_PROTOCOL } from '../../../protocol/admin/monitoring/gain-ledger.ts';
 import { COPIES_PROTOCOL, REPORT_TOPIC } from '../../../protocol/admin/monitoring/messages.ts';
 import { TAIL_PROTOCOL, TOP_PROTOCOL } from '../../../protocol/admin/monitoring/request-messages.ts';
 import { SITES_PROTOCOL } from '../../../protocol/admin/monitoring/site-messages.ts';
@@ -62,6 +63,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   DIGEST_PROTOCOL,
   DOCUMENT_PROTOCOL,
   FAREWELL_PROTOCOL,
+  GAIN_PROTOCOL,
   GENERATION_PROTOCOL,
   HANDOVER_PROTOCOL,
   LOCATION_PROTOCOL,

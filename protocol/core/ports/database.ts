@@ -20,6 +20,7 @@ export const TABLES = {
   popStates: 30,
   traffic: 31,
   siteHistory: 32,
+  gains: 33,
   certificates: 40,
   watches: 45,
   indexVersions: 46,

@@ -1,6 +1,7 @@
 import { canaryLines, planLines } from '../../../node/cli/apply/text.ts';
 import { sumOfEffects } from '../../../protocol/admin/canary/effect.ts';
 import { figuresOf } from '../../../protocol/admin/canary/verdict.ts';
+import { GAIN_PROTOCOL, GainLedger } from '../../../protocol/admin/monitoring/gain-ledger.ts';
 import { TAIL_PROTOCOL, TOP_PROTOCOL } from '../../../protocol/admin/monitoring/request-messages.ts';
 import { TALLIED } from '../../../protocol/admin/monitoring/response-counts.ts';
 import { SiteHistory } from '../../../protocol/admin/monitoring/site-history.ts';
@@ -198,6 +199,12 @@ export const operationTargets: readonly Target[] = [
       ],
       steps: [null, tally],
     },
+  ]),
+  codecTarget('gain-request', GAIN_PROTOCOL.request, [{ site, lastDay: 20_000, days: 7 }], (request) =>
+    new GainLedger().report(request),
+  ),
+  codecTarget('gain-report', GAIN_PROTOCOL.reply, [
+    { sites: [[site, { uses: 1, demand: 40.5 }]], days: [{}, { uses: 1 }] },
   ]),
   codecTarget('top-request', TOP_PROTOCOL.request, [{ by: 'errors', site, match: '/a', spanMs: 60_000 }]),
   codecTarget('top-report', TOP_PROTOCOL.reply, [

@@ -149,6 +149,7 @@ async function look(pop: number): Promise<void> {
     Promise.all([
       monitor.overview(),
       monitor.sites({ limit: 10, spanMs: 900_000 }),
+      monitor.gain({ days: 7, limit: 10 }),
       monitor.checks(),
       monitor.spread(key16At(POPULAR[0]!)),
       purges.call({}, at(pop), CALL),

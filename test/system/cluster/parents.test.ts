@@ -63,7 +63,7 @@ describe('A parent, with HTTP threads, cookies and originAuth,', () => {
     expect((await buffer(responses[1 - parent]!.body)).equals(FILM)).toBe(true);
     expect([seen[1]?.['x-key'], seen[1]?.range]).toEqual([`${1 - parent}`, range]);
     const { out } = await presage(['status', '--data-dir', cluster.pops[1 - parent]!.dataDir]);
-    expect(out).toMatch(/saved +nothing yet: .* and other PoPs/);
+    expect(out).toMatch(/traffic .* to clients, .* [1-9][\d.]* \w+ from other PoPs/);
     cluster.pops[parent]?.process.kill('SIGCONT');
   });
 });

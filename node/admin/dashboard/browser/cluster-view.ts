@@ -1,7 +1,7 @@
 import type { Overview } from '../api.ts';
-import { benefitSection, savingSection } from './benefit.ts';
 import { checkSections } from './checks.ts';
 import { forecastSection } from './forecasts.ts';
+import { gainSection } from './gain.ts';
 import { html, type Markup } from './markup.ts';
 import { note, prose, section, time } from './parts.ts';
 import { popSection } from './pops.ts';
@@ -9,6 +9,7 @@ import { headline, problemTable } from './problems.ts';
 import { purgeTable } from './purges.ts';
 import { query, whenLoaded } from './query.ts';
 import { risingSection } from './rising.ts';
+import { savingSection } from './saving.ts';
 import { siteSection } from './sites-view.ts';
 import { failingSection } from './top.ts';
 
@@ -20,12 +21,12 @@ export function clusterView(overview: Overview): Markup {
       ${headline(overview)}
       ${problems.length > 0 ? problemTable(problems) : note(overview.headline.before)}
     </section>
+    ${gainSection()}
     ${savingSection(overview)}
     ${failingSection()}
     ${siteSection()}
     ${checkSections()}
     <div class="columns wide">${popSection(overview)}${section('Coming up', '', upcomingList(overview))}</div>
-    ${benefitSection(overview)}
     ${whenLoaded(query('spread', {}), ({ resources }) => risingSection(resources))}
     <div class="columns">
       ${section('Purges', html`<a href="#/purges">All purges</a>`, lastPurges)}

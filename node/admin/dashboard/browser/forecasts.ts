@@ -1,11 +1,11 @@
 import type { Overview } from '../api.ts';
-import { compact, duration, percent } from './format.ts';
+import { duration, percent } from './format.ts';
 import { html, type Markup } from './markup.ts';
-import { type Column, marked, note, section, table } from './parts.ts';
+import { type Column, note, section, table } from './parts.ts';
 import { area, line, stretched, topOf } from './shapes.ts';
 
-/** What forecasts have gained, and the requests of each region against their forecast. */
-export function forecastSection({ hits, stepMs, totals }: Overview['forecasts']): Markup {
+/** The requests of each region against their forecast. */
+export function forecastSection({ stepMs, totals }: Overview['forecasts']): Markup {
   if (totals.length === 0)
     return section('Forecasts', '', note('They are checked a few epochs after the first requests.'));
   const rows = totals.map(({ region, actual, expected, error, naiveError }) => {
@@ -22,9 +22,5 @@ export function forecastSection({ hits, stepMs, totals }: Overview['forecasts'])
     ['Error', 'number'],
     ['Naive', 'number'],
   ];
-  return section(
-    'Forecasts',
-    html`First requests turned into hits: ${marked('held', compact(hits))}`,
-    table('errors', columns, rows),
-  );
+  return section('Forecasts', '', table('errors', columns, rows));
 }

@@ -1,10 +1,10 @@
 import type { Overview, PopRow } from '../api.ts';
-import { benefitSection, savingSection } from './benefit.ts';
 import { duration, names, number, percent, SECOND, size } from './format.ts';
 import { html, type Markup, type MarkupContent } from './markup.ts';
 import { note, notFound, properties, resourceLink, section, time } from './parts.ts';
 import { problemTable } from './problems.ts';
 import { recentPurges } from './purges-view.ts';
+import { savingSection } from './saving.ts';
 
 export function popView(overview: Overview, name: string): Markup {
   const pop = overview.pops.find((one) => one.name === name);
@@ -12,7 +12,7 @@ export function popView(overview: Overview, name: string): Markup {
   const isLost = pop.state === 'lost';
   const problems = overview.problems.filter(({ pops }) => pops.includes(name));
   const action = pop.state === 'drained' ? 'Undrain' : 'Drain';
-  const charts = [savingSection(overview, name), benefitSection(overview, name)];
+  const charts = savingSection(overview, name);
   const details = html`<div class="columns">
     ${isLost ? section('What to do', '', checklist(name)) : section('Transfers in progress', '', transferList(pop))}
     ${section('State', '', stateList(pop))}

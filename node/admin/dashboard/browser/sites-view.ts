@@ -2,6 +2,7 @@ import type { Overview, Sites } from '../api.ts';
 import { checkSections } from './checks.ts';
 import { display } from './display.ts';
 import { bitRate, counted, duration, names, number, size } from './format.ts';
+import { gainSection } from './gain.ts';
 import { html, type Markup, type MarkupContent } from './markup.ts';
 import { type Column, marked, note, properties, type Row, section, siteLink, table, time } from './parts.ts';
 import { headline, problemTable } from './problems.ts';
@@ -97,6 +98,7 @@ export function siteView({ problems }: Overview, id: string): MarkupContent {
     return [
       html`<section>${answerOf(row)}${own.length > 0 && problemTable(own)}</section>`,
       failingSection(id),
+      gainSection(id),
       siteCharts('At all PoPs', result),
       checkSections(id),
       html`<div class="columns">

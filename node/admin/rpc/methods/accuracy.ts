@@ -12,7 +12,6 @@ import {
   instant as formatInstant,
   percent,
   printable,
-  span,
   table,
 } from '../../../platform/terminal.ts';
 import type { Store } from '../../../storage/storage.ts';
@@ -203,7 +202,7 @@ function networkOf({ trainer }: Needs): Accuracy['network'] {
 
 const copiesTable = (found: Accuracy): string =>
   table(
-    ['replicas for', '>replicas', '>bytes', '>used', '>evicted unused', '>waiting', '>trust', '>time saved'],
+    ['replicas for', '>replicas', '>bytes', '>used', '>evicted unused', '>waiting', '>trust'],
     found.copies.map((one) => [
       one.kind,
       one.copies,
@@ -212,7 +211,6 @@ const copiesTable = (found: Accuracy): string =>
       bytes(one.evictedBytes),
       bytes(one.waitingBytes),
       one.copies === 0 ? null : decimal(one.trust),
-      one.uses === 0 ? null : span(one.savedMs),
     ]),
   );
 

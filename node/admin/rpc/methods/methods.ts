@@ -24,6 +24,7 @@ import { explain } from './explain.ts';
 import { exportDocuments } from './export.ts';
 import { forecast } from './forecast.ts';
 import { frontCheck, frontConfig } from './front.ts';
+import { gain } from './gain.ts';
 import { history } from './history.ts';
 import { ingest } from './ingest.ts';
 import { joinCluster } from './join.ts';
@@ -62,6 +63,7 @@ export const METHODS = {
   status,
   overview,
   sites,
+  gain,
   top,
   tail,
   peers,

@@ -49,6 +49,7 @@ interface Needs extends DrainNeeds, UnsharedNeeds {
   /** Absent while the monitor itself asks. */
   readonly monitor?: CheckSource & {
     peerProblems(): Reported[];
+    recentGain(): Promise<Status['gain']>;
     health(own: Pick<Status, 'problems' | 'ready' | 'now'>): Status['clusterHealth'];
   };
   readonly network: Network | undefined;
@@ -73,7 +74,7 @@ export const status = method({
 
   async run(_params, daemon: Needs): Promise<Status> {
     const { actors, network, metrics, clock, demand, store, trainer } = daemon;
-    const [forecaster, replicator, warmer, notices, errors, threads = []] = await Promise.all([
+    const [forecaster, replicator, warmer, notices, errors, gain, threads = []] = await Promise.all([
       actors.forecaster.ask<ForecasterStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
       actors.replicator.ask<ReplicatorStatus>(
         (reply) => ({ type: 'status', key16: undefined, reply }),
@@ -82,6 +83,7 @@ export const status = method({
       actors.warmer.ask<WarmerStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
       actors.notices.ask<NoticesStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
       metrics.errors(),
+      daemon.monitor?.recentGain(),
       daemon.edge.listeners.threads?.(),
     ]);
     const { ready, startedAt, addresses: opened } = daemon.health();
@@ -116,6 +118,7 @@ export const status = method({
       peers: { connected: network?.peers.connected().length ?? 0, known: network?.known().length ?? 0 },
       homeWaitMs: homeWaitOf(daemon),
       requests: await requestsOf(daemon),
+      gain,
       unshared: unsharedOf(daemon, daemon.operator.charters.current().sites),
       outages: daemon.outages?.list() ?? [],
       httpThreads: threads,

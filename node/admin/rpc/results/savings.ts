@@ -12,14 +12,8 @@ export const byteTotals = (description: string) =>
     v.description(description),
   );
 
-/**
- * Says what share of the bytes that clients got was not fetched for them. For one PoP, those from other PoPs count as
- * fetched, because a parent may only have passed them on from the origin.
- */
-export function savingText(sentBytes: number, originBytes: number, peerBytes = 0): string {
-  const fetched = originBytes + peerBytes;
-  const share = sentBytes > fetched ? `${percent(1 - fetched / sentBytes)} of the bytes` : 'nothing yet';
-  const origins = `origins sent ${bytes(originBytes)}`;
-  const sources = peerBytes > 0 ? `${origins}, and other PoPs ${bytes(peerBytes)}` : `and ${origins}`;
-  return `${share}: clients got ${bytes(sentBytes)}, ${sources}`;
+/** Says what share of the bytes that clients got was not fetched from origins. */
+export function savingText(sentBytes: number, originBytes: number): string {
+  const share = sentBytes > originBytes ? `${percent(1 - originBytes / sentBytes)} of the bytes` : 'no bytes';
+  return `${share}: clients got ${bytes(sentBytes)}, and origins sent ${bytes(originBytes)}`;
 }

@@ -18,11 +18,11 @@ import { failingSites, failureLines, NO_SITE_FAILS, originLine } from './clients
 import { clusterHealth, clusterHealthLines } from './cluster-health.ts';
 import { drainLines, drainState } from './drain-state.ts';
 import { boolean, choice, count, instant, list, nullable, number, text } from './fields.ts';
+import { gainLines, gainResult } from './gain.ts';
 import { httpThreads, httpThreadsTable } from './http-threads.ts';
 import { limitRow, limitsTable, needsAttention } from './limits.ts';
 import { outageRows, outages } from './outages.ts';
 import { prefetchRows, prefetchUnset } from './prefetch.ts';
-import { savingText } from './savings.ts';
 import { unshared, unsharedLines } from './unshared.ts';
 import { warming, warmingRows } from './warming.ts';
 
@@ -128,6 +128,12 @@ export const statusResult = v.object({
     number('Time that `shield = "home"` adds to an average miss here, ms; null if no site has this setting'),
   ),
   requests,
+  gain: v.optional(
+    v.pipe(
+      v.omit(gainResult, ['days', 'weeks']),
+      v.description('As from `gain`, for the five busiest sites. The figures of other PoPs may be 5 s old'),
+    ),
+  ),
   unshared: v.optional(unshared),
   outages: v.optional(outages),
   httpThreads,
@@ -209,6 +215,7 @@ export function printStatus(found: Status, isVerbose = false): string {
     ),
     ...unsharedLines(found.unshared),
     ...printChecks(found.checks, true).flatMap((paragraph) => ['', paragraph]),
+    ...(found.gain ? ['', ...gainLines(found.gain)] : []),
     '',
     fields(rows.filter(([name]) => isVerbose || !isDetail(name))),
     ...(found.httpThreads.length === 0 || !isVerbose ? [] : ['', httpThreadsTable(found.httpThreads)]),
@@ -238,6 +245,7 @@ const DETAILS = new Set([
   'height, weight',
   'state, plan',
   'memory tier',
+  'proactive',
   'history',
   'forecasts',
 ]);
@@ -296,14 +304,13 @@ function servedRows({ requests: served }: Status): Row[] {
   // Until its restart, the daemon may run an earlier release, which lacks `revalidated` and `originBytes`.
   const { total, hits, revalidated = 0, originBytes } = served;
   const shares = `${percent((hits - revalidated) / total)} hits, ${percent(revalidated / total)} revalidated`;
-  return [
+  const fetched =
     originBytes === undefined
-      ? ['sent', bytes(served.bytes)]
-      : ['saved', savingText(served.bytes, originBytes, served.peerBytes)],
-    [
-      'requests',
-      `${total}, ${decimal(served.perSecond)}/s, ${shares}, ${served.mirroredHits} on replicated content`,
-    ],
+      ? ''
+      : `, ${bytes(originBytes)} from origins, ${bytes(served.peerBytes ?? 0)} from other PoPs`;
+  return [
+    ['traffic', `${bytes(served.bytes)} to clients${fetched}`],
+    ['requests', `${total}, ${decimal(served.perSecond)}/s, ${shares}`],
     ['fills', `${served.peerFills} from peers, ${served.originFills} from the origin`],
   ];
 }

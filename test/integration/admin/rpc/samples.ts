@@ -6,6 +6,7 @@ import {
   type MethodName,
   type Result,
 } from '../../../../node/admin/rpc/methods/methods.ts';
+import { gainFigures, gainSummary } from '../../../../node/admin/rpc/results/gain.ts';
 
 const T = Date.UTC(2026, 10, 23, 5, 30);
 const KEY16 = '00112233445566778899aabbccddeeff';
@@ -24,6 +25,8 @@ const CERTIFICATE: Result<'certificate.renew'> = {
   turnAt: T,
   failure: { pop: 'fra1', code: 'ACME_REFUSED', message: HOSTILE },
 };
+
+const GAINED = { start: T, days: 7, ...gainFigures({ requests: 9, waitMs: 60, demand: 40, uses: 1 }) };
 
 const DRAIN = { since: T, until: T + 7_200_000, reason: HOSTILE, by: 'fra1' };
 
@@ -541,6 +544,15 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     drained: [],
     complete: true,
     tookMs: 4,
+  },
+  gain: {
+    summary: gainSummary(GAINED),
+    total: GAINED,
+    sites: [{ ...gainFigures({ requests: 9 }), site: HOSTILE }],
+    siteCount: 2,
+    days: [GAINED],
+    weeks: [GAINED],
+    unreachable: [HOSTILE],
   },
   sites: {
     sites: [

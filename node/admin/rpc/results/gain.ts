@@ -1,0 +1,197 @@
+import * as v from 'valibot';
+import type { GainFigure, GainTally } from '../../../../protocol/admin/monitoring/gain-ledger.ts';
+import {
+  REPLICATION_KINDS,
+  type ReplicationKind,
+} from '../../../../protocol/placement/replication-accounts.ts';
+import {
+  bytes,
+  counted,
+  instant as formatInstant,
+  percent,
+  printable,
+  span,
+  table,
+} from '../../../platform/terminal.ts';
+import { listed } from '../../../platform/wording.ts';
+import { choice, count, instant, list, number, text } from './fields.ts';
+
+export const WEEK_DAYS = 7;
+
+/** The name under which the summary lists each kind of replication. */
+const CAUSES: Readonly<Record<ReplicationKind, string>> = {
+  demand: 'demand at other PoPs',
+  burst: 'demand at other PoPs',
+  companions: 'prefetching',
+  parts: 'prefetching',
+  segments: 'prefetching',
+  dependencies: 'prefetching',
+  trails: 'prefetching',
+  forecast: 'forecasts',
+  published: 'forecasts',
+  announcement: 'announcements',
+  purge: 'warming',
+  join: 'warming',
+  handover: 'warming',
+};
+
+const bySource = (description: string) =>
+  v.pipe(
+    v.object({ peerBytes: count('From other PoPs, bytes'), originBytes: count('From origins, bytes') }),
+    v.description(description),
+  );
+
+const figures = {
+  requests: count('Client requests'),
+  waitMs: count(
+    'Time that clients did wait at the PoP, ms: for the head of a response, and for the body of a miss',
+  ),
+  savedMs: count('Estimate of the time that they would also have waited without replication, ms'),
+  savedShare: number('`savedMs` ÷ (`waitMs` + `savedMs`)'),
+  kinds: list(
+    v.object({
+      kind: choice(REPLICATION_KINDS, 'Reason for the replicas, as in `accuracy`'),
+      savedMs: count('Its part of `savedMs`'),
+    }),
+    'The kinds of replication that have saved time, the greatest first',
+  ),
+  uses: count('Proactive replicas that got their first request'),
+  replicated: bySource('What replication fetched'),
+  replaced: bySource(
+    'What the misses would have fetched that these first requests replaced. The difference is the cost',
+  ),
+  originBytes: count('All data received from origins, bytes'),
+};
+type Figures = v.InferOutput<v.ObjectSchema<typeof figures, undefined>>;
+
+const period = v.object({
+  start: instant('Start of its first day, UTC'),
+  days: count('Its length, days'),
+  ...figures,
+});
+
+export const gainResult = v.object({
+  summary: text('`total` in two sentences; the wording may change'),
+  total: v.pipe(
+    period,
+    v.description('Sums over all days up to now, and all sites or the one that was asked for'),
+  ),
+  sites: list(
+    v.object({ site: text('Id of the site'), ...figures }),
+    'The same for each site, the busiest first',
+  ),
+  siteCount: count('Number of sites in `total`'),
+  days: list(period, 'The same for each day, oldest first'),
+  weeks: list(period, 'The same for each seven days, oldest first. The last week ends today'),
+  unreachable: list(
+    v.string(),
+    'Names of the PoPs that are not included: unreachable, or of an older version',
+  ),
+});
+export type Gain = v.InferOutput<typeof gainResult>;
+
+export interface GainQuery {
+  readonly site?: string | undefined;
+  readonly days: number;
+  readonly limit: number;
+}
+
+export function gainFigures(tally: GainTally): Figures {
+  const of = (figure: GainFigure) => Math.round(tally[figure] ?? 0);
+  const kinds = REPLICATION_KINDS.map((kind) => ({ kind, savedMs: of(kind) }))
+    .filter(({ savedMs }) => savedMs > 0)
+    .sort((a, b) => b.savedMs - a.savedMs);
+  const savedMs = Math.min(
+    Number.MAX_SAFE_INTEGER,
+    kinds.reduce((sum, one) => sum + one.savedMs, 0),
+  );
+  return {
+    requests: of('requests'),
+    waitMs: of('waitMs'),
+    savedMs,
+    savedShare: savedMs / (of('waitMs') + savedMs || 1),
+    kinds,
+    uses: of('uses'),
+    replicated: { peerBytes: of('replicatedPeerBytes'), originBytes: of('replicatedOriginBytes') },
+    replaced: { peerBytes: of('replacedPeerBytes'), originBytes: of('replacedOriginBytes') },
+    originBytes: of('originBytes'),
+  };
+}
+
+/** Returns the bytes that were fetched in addition to those without replication. Negative values were spared. */
+const extraOf = ({ replicated, replaced }: Figures) => ({
+  peerBytes: replicated.peerBytes - replaced.peerBytes,
+  originBytes: replicated.originBytes - replaced.originBytes,
+});
+
+/** Says what replication has gained and cost. An estimate deserves no decimals. */
+export function gainSummary(all: Figures): string {
+  const { savedShare, savedMs, kinds, replicated, uses } = all;
+  if (replicated.peerBytes + replicated.originBytes + uses === 0)
+    return 'Nothing was gained, because nothing was replicated ahead of a request.';
+  const percentage = Math.round(100 * savedShare);
+  if (percentage === 0)
+    return `Nothing was gained: clients waited as long as without replication. ${costOf(all)}`;
+  const causes = [...Map.groupBy(kinds, ({ kind }) => CAUSES[kind])]
+    .map(([cause, some]) => ({
+      cause,
+      points: Math.round((100 * savedShare * some.reduce((sum, one) => sum + one.savedMs, 0)) / savedMs),
+    }))
+    .sort((a, b) => b.points - a.points)
+    .filter(({ points }, index) => points > 0 || index === 0);
+  const parts = causes.map(
+    ({ cause, points }, index) => `${index === 0 ? counted(points, 'point') : points} through ${cause}`,
+  );
+  const how =
+    causes.length > 1 ? `: ${new Intl.ListFormat('en').format(parts)}` : `, through ${causes[0]?.cause}`;
+  return `Clients waited about ${percentage} % less than without replication${how}. ${costOf(all)}`;
+}
+
+function costOf(all: Figures): string {
+  const { peerBytes, originBytes } = extraOf(all);
+  const change = (amount: number) =>
+    amount === 0 ? 'nothing more' : `${bytes(Math.abs(amount))} ${amount > 0 ? 'more' : 'less'}`;
+  const without = all.originBytes - originBytes;
+  const share = originBytes !== 0 && without > 0 ? ` (${percent(Math.abs(originBytes) / without)})` : '';
+  return `For that, origins sent ${change(originBytes)}${share}, and PoPs sent each other ${change(peerBytes)}.`;
+}
+
+/** Formats rows of the account. `title` names the first column. */
+export function gainTable(title: string, rows: readonly (readonly [name: string, Figures])[]): string {
+  const signed = (amount: number) => `${amount > 0 ? '+' : amount < 0 ? '-' : ''}${bytes(Math.abs(amount))}`;
+  return table(
+    [title, '>requests', '>waited', '>saved', '>less waiting', '>from origins', '>between PoPs'],
+    rows.map(([name, one]) => [
+      name,
+      one.requests,
+      span(one.waitMs),
+      span(one.savedMs),
+      percent(one.savedShare),
+      signed(extraOf(one).originBytes),
+      signed(extraOf(one).peerBytes),
+    ]),
+  );
+}
+
+export const dateOf = (start: number): string => formatInstant(start)?.slice(0, 10) ?? '';
+
+/** Returns the summary, the sites if there are several, and the PoPs that are missing. */
+export function gainLines({
+  summary,
+  total,
+  sites,
+  siteCount,
+  unreachable,
+}: Omit<Gain, 'days' | 'weeks'>): string[] {
+  const time = total.days === 1 ? 'Today' : `In the last ${total.days} days`;
+  const missing = `Not included, because unreachable or of an older version: ${listed(unreachable)}.`;
+  const rows = sites.map((one) => [one.site, one] as const);
+  return [
+    ...`${time}, ${summary.charAt(0).toLowerCase()}${summary.slice(1)}`.split(/(?<=\.) /).map(printable),
+    ...(unreachable.length > 0 ? [printable(missing)] : []),
+    ...(siteCount > 1 ? ['', gainTable('site', rows)] : []),
+    ...(siteCount > sites.length
+      ? [`${sites.length} of ${siteCount} sites; \`presage gain --limit N\` lists more.`]
+      : []),
+  ];
+}
