@@ -14,6 +14,8 @@ import {
 import { type Families, NEW_FILES_MAX, NEW_S, type NewFile } from '../../protocol/placement/families.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
+import { PeerSync } from '../kernel/peer-sync.ts';
+import { type Steps, wait } from '../kernel/steps.ts';
 
 /** A new file on disk. Only the PoP that found it passes it on. */
 export interface StoredListing {
@@ -29,7 +31,7 @@ export interface NewFilesMessage {
 }
 
 /** Public messages, and the private ones that only the actor itself can send. */
-type Message = NewFilesMessage | { readonly type: 'tell'; readonly peer: PopId } | { readonly type: 'save' };
+type Message = NewFilesMessage | { readonly type: 'save' };
 
 export interface NewFilesDeps {
   readonly streams: Streams;
@@ -50,7 +52,6 @@ const SAVED_KEY = 'families';
 /** Interval at which the evidence is saved while there are new files, real ms. */
 const SAVE_MS = 5 * 60_000;
 const CALL_MS = 10_000;
-const RETRY_MS = 5_000;
 
 interface Entry extends StoredListing {
   readonly file: NewFile;
@@ -82,8 +83,7 @@ class NewFiles implements Behavior<Message> {
   readonly #entries = new BoundedMap<Key16, Entry>(NEW_FILES_MAX);
   /** The serial up to which each peer has confirmed the own files. */
   readonly #told = new Map<PopId, number>();
-  readonly #calling = new Set<PopId>();
-  readonly #unwatch: () => void;
+  readonly #sync: PeerSync;
   #serial = 0;
   #isSaveDue = false;
 
@@ -98,19 +98,15 @@ class NewFiles implements Behavior<Message> {
         return writes.filter(({ type }) => type === 'put').length;
       }),
     );
-    this.#unwatch = deps.peers.watch((peer, up) => up && context.send({ type: 'tell', peer }));
-    for (const peer of deps.peers.connected()) this.#tell(peer);
+    this.#sync = new PeerSync(context, {
+      ...deps,
+      protocol: PUBLICATION_PROTOCOL,
+      compare: (peer) => this.#tell(peer),
+    });
   }
 
   receive(message: Message): void | Promise<void> {
-    switch (message.type) {
-      case 'publish':
-        return this.#publish(message.publication, message.reply);
-      case 'tell':
-        return this.#tell(message.peer);
-      case 'save':
-        return this.#save();
-    }
+    return message.type === 'publish' ? this.#publish(message.publication, message.reply) : this.#save();
   }
 
   async stop(): Promise<void> {
@@ -118,7 +114,7 @@ class NewFiles implements Behavior<Message> {
   }
 
   release(): void {
-    this.#unwatch();
+    this.#sync.close();
   }
 
   #publish({ index, files }: Publication, reply: ActorReply<void>): Promise<void> {
@@ -126,14 +122,14 @@ class NewFiles implements Behavior<Message> {
     const at = Math.floor(demand.now());
     const listings = files.slice(-NEW_FILES_MAX).map((file) => ({ ...file, index, at }));
     const writes = this.#accept(listings, peers.self);
-    for (const peer of peers.connected()) this.#tell(peer);
+    void this.#sync.withAll();
     return table.batch(writes, { sync: true }).then(
       () => reply.ok(),
       (error: unknown) => reply.fail(coded(error, 'STORE_IO')),
     );
   }
 
-  /** Takes in the valid listings that are news. Returns the changes to the table. */
+  /** Records the valid listings that this PoP did not have. Returns the changes to the table. */
   #accept(listings: readonly Listing[], from: PopId): TableWrite<StoredListing>[] {
     const { demand, peers, families, resolve, audience, added } = this.#deps;
     const now = Math.floor(demand.now());
@@ -152,7 +148,7 @@ class NewFiles implements Behavior<Message> {
     return writes;
   }
 
-  /** Returns the entries that had to make room. */
+  /** Returns the entries that were evicted. */
   #keep(entry: Omit<Entry, 'serial'>): readonly (readonly [Key16, Entry])[] {
     this.#saveLater();
     this.#serial += 1;
@@ -160,29 +156,19 @@ class NewFiles implements Behavior<Message> {
   }
 
   /** Passes the own files that a peer has not confirmed, one call after the other. */
-  #tell(peer: PopId): void {
-    const { streams, peers, audience } = this.#deps;
-    if (this.#calling.has(peer) || !peers.connected().includes(peer)) return;
-    if (!streams.speaks(peer, PUBLICATION_PROTOCOL)) return;
-    const told = this.#told.get(peer) ?? 0;
-    const due = [...this.#entries.values()]
-      .filter(({ isOwn, serial, file }) => isOwn && serial > told && audience.allows(file.site, peer))
-      .slice(0, LISTINGS_MAX);
-    const last = due.at(-1);
-    if (!last) return;
-    this.#calling.add(peer);
-    const listings = due.map(({ listing }) => listing);
-    const call = streams.call(peer, PUBLICATION_PROTOCOL, listings, { deadlineMs: CALL_MS }).then(
-      () => true,
-      () => false,
-    );
-    this.#context.pipe(call, (isConfirmed) => {
-      this.#calling.delete(peer);
-      if (isConfirmed) {
-        this.#told.set(peer, last.serial);
-        this.#tell(peer);
-      } else this.#context.schedule(RETRY_MS, { type: 'tell', peer });
-    });
+  *#tell(peer: PopId): Steps<boolean> {
+    const { streams, audience } = this.#deps;
+    for (;;) {
+      const told = this.#told.get(peer) ?? 0;
+      const due = [...this.#entries.values()]
+        .filter(({ isOwn, serial, file }) => isOwn && serial > told && audience.allows(file.site, peer))
+        .slice(0, LISTINGS_MAX);
+      const last = due.at(-1);
+      if (!last) return true;
+      const listings = due.map(({ listing }) => listing);
+      yield* wait(streams.call(peer, PUBLICATION_PROTOCOL, listings, { deadlineMs: CALL_MS }));
+      this.#told.set(peer, last.serial);
+    }
   }
 
   #saveLater(): void {

@@ -11,7 +11,8 @@ import {
   type TokensReply,
 } from '../../protocol/purge/invalidation/tokens.ts';
 import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
-import { begin, type Steps, wait } from '../kernel/steps.ts';
+import { PeerSync } from '../kernel/peer-sync.ts';
+import { type Steps, wait } from '../kernel/steps.ts';
 
 /** Sends tokens or revocations to the connected PoPs. The reply lists those that have stored them. */
 export interface TokenExchangeMessage {
@@ -20,8 +21,7 @@ export interface TokenExchangeMessage {
   readonly reply: ActorReply<PopId[]>;
 }
 
-type Message =
-  TokenExchangeMessage | { readonly type: 'pull'; readonly peer: PopId } | { readonly type: 'tick' };
+type Message = TokenExchangeMessage | { readonly type: 'tick' };
 
 /** The tokens of this PoP, on disk. */
 export interface TokenStore {
@@ -36,7 +36,7 @@ export interface TokenExchangeDeps {
   readonly streams: Streams;
 }
 
-/** Interval at which tokens are compared with one peer, and with those whose last comparison has failed, real ms. */
+/** Interval at which tokens are compared with one peer, real ms. */
 const TICK_MS = 5_000;
 export const TOKEN_CALL_MS = 3_000;
 
@@ -49,44 +49,32 @@ export const createTokenExchange =
 class TokenExchange implements Behavior<Message> {
   readonly #deps: TokenExchangeDeps;
   readonly #context: ActorContext<Message>;
-  readonly #pulling = new Set<PopId>();
-  readonly #failed = new Set<PopId>();
-  readonly release: () => void;
-  #turn = 0;
+  readonly #sync: PeerSync;
 
   constructor(deps: TokenExchangeDeps, context: ActorContext<Message>) {
     const { peers, streams } = deps;
     this.#deps = deps;
     this.#context = context;
     streams.handle(TOKENS_PROTOCOL, (from, call) => context.serve(() => this.#answer(from, call)));
-    this.release = peers.watch((peer, up) => up && context.send({ type: 'pull', peer }));
-    for (const peer of peers.connected()) context.send({ type: 'pull', peer });
+    this.#sync = new PeerSync(context, {
+      peers,
+      streams,
+      protocol: TOKENS_PROTOCOL,
+      compare: (peer) => this.#pull(peer),
+    });
     context.every(TICK_MS, { type: 'tick' });
   }
 
   receive(message: Message): void {
-    const speakers = this.#speakers();
-    switch (message.type) {
-      case 'spread': {
-        const pushes = speakers.map((peer) => this.#push(peer, message.tokens));
-        this.#context.pipe(Promise.all(pushes), (stored) => message.reply.ok(stored.flat()));
-        return;
-      }
-      case 'pull':
-        if (speakers.includes(message.peer)) void begin(this.#context, this.#pull(message.peer));
-        return;
-      case 'tick': {
-        const next = this.#turn++ % speakers.length;
-        const due = speakers.filter((peer, at) => at === next || this.#failed.has(peer));
-        this.#failed.clear();
-        for (const peer of due) void begin(this.#context, this.#pull(peer));
-      }
+    if (message.type === 'tick') this.#sync.withNext();
+    else {
+      const pushes = this.#sync.peers().map((peer) => this.#push(peer, message.tokens));
+      this.#context.pipe(Promise.all(pushes), (stored) => message.reply.ok(stored.flat()));
     }
   }
 
-  #speakers(): PopId[] {
-    const { peers, streams } = this.#deps;
-    return peers.connected().filter((peer) => streams.speaks(peer, TOKENS_PROTOCOL));
+  release(): void {
+    this.#sync.close();
   }
 
   #call(peer: PopId, call: TokensCall): Promise<TokensReply> {
@@ -102,20 +90,14 @@ class TokenExchange implements Behavior<Message> {
     );
   }
 
-  *#pull(peer: PopId): Steps {
-    if (this.#pulling.has(peer)) return;
-    this.#pulling.add(peer);
-    try {
-      for (let first: number | null = 0; first !== null; ) {
-        const digest = this.#deps.store.current.digest();
-        const { tokens, next }: TokensReply = yield* wait(this.#call(peer, { type: 'pull', digest, first }));
-        yield* wait(this.#accept(peer, tokens));
-        first = next !== null && next > first ? next : null;
-      }
-    } catch {
-      this.#failed.add(peer);
+  *#pull(peer: PopId): Steps<boolean> {
+    for (let first: number | null = 0; first !== null; ) {
+      const digest = this.#deps.store.current.digest();
+      const { tokens, next }: TokensReply = yield* wait(this.#call(peer, { type: 'pull', digest, first }));
+      yield* wait(this.#accept(peer, tokens));
+      first = next !== null && next > first ? next : null;
     }
-    this.#pulling.delete(peer);
+    return true;
   }
 
   async #answer(from: PopId, call: TokensCall): Promise<TokensReply> {

@@ -4,16 +4,11 @@ import type { PopParts } from './parts.ts';
 import type { ActorReferences } from './references.ts';
 
 /** Connects the actor for preloads to the other parts of its PoP. */
-export function preloadsOf(
-  { releases: preloads }: ActorReferences,
-  parts: PopParts,
-  { demand, random }: World,
-) {
+export function preloadsOf({ releases: preloads }: ActorReferences, parts: PopParts, { demand }: World) {
   const { self, network, storage, resources, replication, releasing } = parts;
   return createPreloads(preloads, {
     ...releasing,
     demand,
-    random,
     self,
     sites: resources.sites,
     streams: network.streams,

@@ -18,13 +18,7 @@ import {
   type DocumentSource,
   Duties,
 } from './document-courier.ts';
-import {
-  CALL_MS,
-  type DocumentHolder,
-  Spreader,
-  type SpreaderInput,
-  type SpreaderMessage,
-} from './document-spreader.ts';
+import { CALL_MS, type DocumentHolder, Spreader, type SpreaderMessage } from './document-spreader.ts';
 
 /** How long the actors may take to stop, real ms. */
 const STOP_MS = 1_000;
@@ -62,7 +56,7 @@ export class DocumentExchange {
     system.run<CourierMessage, CourierInput>(this.#actor, (context) => new Courier(deps, duties, context));
     this.#spreader = system.reference('spreader', { capacity: 4_096, overflow: 'refuse' });
     const spreading = { ...deps, standings: this.#standings };
-    system.run<SpreaderMessage, SpreaderInput>(this.#spreader, (context) => new Spreader(spreading, context));
+    system.run(this.#spreader, (context) => new Spreader(spreading, context));
     this.#supervisor = system.group('documents', 'one-for-one', INTENSITY, [this.#actor, this.#spreader]);
     this.#supervisor.onFailure = failed;
     this.#started = this.#supervisor.start().catch((error: unknown) => failed(coded(error)));

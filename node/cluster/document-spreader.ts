@@ -1,4 +1,5 @@
 import type { ActorContext, ActorReply, Behavior } from '../../actors/kernel/actor.ts';
+import { PeerSync } from '../../actors/kernel/peer-sync.ts';
 import { begin, type Steps, wait } from '../../actors/kernel/steps.ts';
 import {
   type Enclosures,
@@ -9,15 +10,14 @@ import {
   type StandingMessage,
 } from '../../protocol/cluster/charter/standing.ts';
 import type { BoundedMap } from '../../protocol/core/bounded-map.ts';
-import { coded, codeOf, PresageError } from '../../protocol/core/errors.ts';
+import { coded, PresageError } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 
 /** Timeout of a call, real ms. It allows for 512 KiB over a slow connection. */
 export const CALL_MS = 15_000;
-/** Bounds of the exponential backoff after a failed comparison, real ms. */
-const RETRY_MS = 250;
+/** Longest pause between comparisons with a peer that does not take the documents, real ms. */
 const RETRY_MAX_MS = 30_000;
 
 /** The documents of this PoP. */
@@ -42,21 +42,13 @@ export type SpreaderMessage =
   | { readonly type: 'changed' }
   | { readonly type: 'compare'; readonly peer: PopId; readonly reply: ActorReply<Standing> };
 
-/** Public messages, and the private ones that only the actor itself can send. */
-export type SpreaderInput =
-  SpreaderMessage | { readonly type: 'due'; readonly peer: PopId; readonly pauseMs: number };
-
 /** Compares the operator's documents with each peer when it connects, and with all when those of this PoP change. */
-export class Spreader implements Behavior<SpreaderInput> {
+export class Spreader implements Behavior<SpreaderMessage> {
   readonly #deps: SpreaderDeps;
-  readonly #context: ActorContext<SpreaderInput>;
-  readonly #unwatch: () => void;
-  /** Peers with a comparison in progress, and whether another one must follow. */
-  readonly #comparing = new Map<PopId, boolean>();
-  /** The functions that cancel the retries. */
-  readonly #retries = new Map<PopId, () => void>();
+  readonly #context: ActorContext<SpreaderMessage>;
+  readonly #sync: PeerSync;
 
-  constructor(deps: SpreaderDeps, context: ActorContext<SpreaderInput>) {
+  constructor(deps: SpreaderDeps, context: ActorContext<SpreaderMessage>) {
     this.#deps = deps;
     this.#context = context;
     deps.streams.handle(STANDING_PROTOCOL, (from, request) =>
@@ -66,31 +58,27 @@ export class Spreader implements Behavior<SpreaderInput> {
       await context.serve(() => this.#take(from, { members }));
       return new Uint8Array();
     });
-    this.#unwatch = deps.peers.watch((peer, up) => {
-      if (up) context.send({ type: 'due', peer, pauseMs: RETRY_MS });
+    this.#sync = new PeerSync(context, {
+      ...deps,
+      protocol: STANDING_PROTOCOL,
+      retryMaxMs: RETRY_MAX_MS,
+      compare: (peer) => this.#settle(peer),
+      changed: (peer) => {
+        // The peer may have gone back to an older release.
+        const isOlder =
+          deps.peers.connected().includes(peer) && !deps.streams.speaks(peer, STANDING_PROTOCOL);
+        if (isOlder) deps.standings.delete(peer);
+      },
     });
-    context.send({ type: 'changed' });
   }
 
-  receive(message: SpreaderInput): void {
-    switch (message.type) {
-      case 'changed':
-        for (const peer of this.#deps.peers.connected())
-          void begin(this.#context, this.#follow(peer, RETRY_MS));
-        break;
-      case 'due':
-        void begin(this.#context, this.#follow(message.peer, message.pauseMs));
-        break;
-      case 'compare':
-        void begin(this.#context, this.#report(message.peer, message.reply));
-        break;
-      default:
-        message satisfies never;
-    }
+  receive(message: SpreaderMessage): void {
+    if (message.type === 'changed') void this.#sync.withAll();
+    else void begin(this.#context, this.#report(message.peer, message.reply));
   }
 
   release(): void {
-    this.#unwatch();
+    this.#sync.close();
   }
 
   #answer(from: PopId, request: StandingMessage): StandingMessage {
@@ -114,28 +102,9 @@ export class Spreader implements Behavior<SpreaderInput> {
     }
   }
 
-  /** Compares with a connected peer, and again later unless both then have the same documents. */
-  *#follow(peer: PopId, pauseMs: number): Steps {
-    const { peers, streams, holder, standings } = this.#deps;
-    this.#retries.get(peer)?.();
-    this.#retries.delete(peer);
-    if (!peers.connected().includes(peer)) return;
-    // The peer may have gone back to an older release.
-    if (!streams.speaks(peer, STANDING_PROTOCOL)) return void standings.delete(peer);
-    if (this.#comparing.has(peer)) return void this.#comparing.set(peer, true);
-    this.#comparing.set(peer, false);
-    let isSettled = false;
-    try {
-      isSettled = isEmpty(holder.newerThan(yield* this.#compare(peer)));
-    } catch (error) {
-      this.#context.log.debug('documents could not be compared', { peer, code: codeOf(error) });
-    }
-    if (this.#comparing.get(peer)) this.#context.send({ type: 'due', peer, pauseMs: RETRY_MS });
-    else if (!isSettled) {
-      const retry = { type: 'due', peer, pauseMs: Math.min(2 * pauseMs, RETRY_MAX_MS) } as const;
-      this.#retries.set(peer, this.#context.schedule(pauseMs, retry));
-    }
-    this.#comparing.delete(peer);
+  /** Returns whether the peer has all documents of this PoP afterwards. */
+  *#settle(peer: PopId): Steps<boolean> {
+    return isEmpty(this.#deps.holder.newerThan(yield* this.#compare(peer)));
   }
 
   *#report(peer: PopId, reply: ActorReply<Standing>): Steps {

@@ -70,14 +70,23 @@ export class CertificateExchange {
     );
   }
 
-  /** Exchanges reports about sites with their PoPs, or only with `peer`. Ends when any better certificate is fetched. */
-  *compare(sites: readonly SiteId[], peer?: PopId): Steps {
+  /** Exchanges reports about sites with their PoPs. Ends when any better certificate is fetched. */
+  *compare(sites: readonly SiteId[]): Steps {
     const { holdings, peers } = this.#deps;
     if (sites.length === 0) return;
-    const leaders = () => sites.flatMap((site) => this.#leaders(holdings.wanted.get(site)));
-    const asked = peer ? [peer] : new Set([...peers.connected(), ...leaders()]);
+    const asked = new Set([
+      ...peers.connected(),
+      ...sites.flatMap((site) => this.#leaders(holdings.wanted.get(site))),
+    ]);
     yield* wait(Promise.all([...asked].map((one) => begin(this.#context, this.#ask(one, sites)))));
     yield* wait(this.#fetching);
+  }
+
+  /** Like `compare`, for all sites and one peer. Returns false if the call has failed. */
+  *compareWith(peer: PopId): Steps<boolean> {
+    const hasReplied = yield* this.#ask(peer, [...this.#deps.holdings.wanted.keys()]);
+    yield* wait(this.#fetching);
+    return hasReplied;
   }
 
   /** Returns the number of PoPs that rank before this one, except those that have failed to respond. */
@@ -135,14 +144,16 @@ export class CertificateExchange {
     return { site, issued: current, isOrdering, fault };
   }
 
-  *#ask(peer: PopId, sites: readonly SiteId[]): Steps {
+  *#ask(peer: PopId, sites: readonly SiteId[]): Steps<boolean> {
     const own = this.#sharedWith(peer, sites).map(({ site }) => this.#reportOf(site));
-    if (own.length === 0) return;
+    if (own.length === 0) return true;
     try {
       this.#record(peer, yield* wait(this.#deps.streams.call(peer, CERTIFICATES_PROTOCOL, own, CALL)));
+      return true;
     } catch {
       // A release without this protocol does not order either.
       this.#reports.set(peer, undefined);
+      return false;
     }
   }
 

@@ -1,4 +1,5 @@
 import { type Issued, isExposed, type Wanted } from '../../../protocol/certificates/certificate.ts';
+import { CERTIFICATES_PROTOCOL } from '../../../protocol/certificates/messages.ts';
 import {
   type Fault,
   type OrderReason,
@@ -12,6 +13,7 @@ import { coded, type PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId, SiteId } from '../../../protocol/core/ids.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../../kernel/actor.ts';
+import { PeerSync } from '../../kernel/peer-sync.ts';
 import { begin, Routine, type Steps, wait } from '../../kernel/steps.ts';
 import type { Authority } from './authority.ts';
 import { CertificateExchange, type ExchangeDeps } from './exchange.ts';
@@ -47,11 +49,7 @@ export type CertificatesMessage =
   | { readonly type: 'order'; readonly wanted: Wanted; readonly reply: ActorReply<void> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
-type Message =
-  | CertificatesMessage
-  | { readonly type: 'round' }
-  | { readonly type: 'advise' }
-  | { readonly type: 'peer'; readonly peer: PopId; readonly isUp: boolean };
+type Message = CertificatesMessage | { readonly type: 'round' } | { readonly type: 'advise' };
 
 export interface RenewerDeps extends Omit<ExchangeDeps, 'isOrdering' | 'appeared'> {
   /** Name of this PoP. */
@@ -147,9 +145,6 @@ class CertificateRenewer implements Behavior<Message> {
       case 'advise':
         this.#advising.run();
         break;
-      case 'peer':
-        void begin(this.#context, this.#meet(message.peer, message.isUp));
-        break;
       default:
         message satisfies never;
     }
@@ -184,22 +179,26 @@ class CertificateRenewer implements Behavior<Message> {
   }
 
   #start(): void {
-    const { holdings, peers } = this.#deps;
+    const { holdings } = this.#deps;
     const wake = () => {
       this.#rounds.wake();
       this.#advising.wake();
     };
     this.#settledAt = this.#context.clock.now() + SETTLE_MS;
-    this.#unwatch = [
-      peers.watch((peer, isUp) => this.#context.send({ type: 'peer', peer, isUp })),
-      holdings.watch(wake),
-    ];
+    const sync = new PeerSync(this.#context, {
+      ...this.#deps,
+      protocol: CERTIFICATES_PROTOCOL,
+      compare: (peer) => this.#meet(peer),
+      changed: () => this.#wake(),
+    });
+    this.#unwatch = [() => sync.close(), holdings.watch(wake)];
     wake();
   }
 
-  *#meet(peer: PopId, isUp: boolean): Steps {
-    if (isUp) yield* this.#exchange.compare([...this.#deps.holdings.wanted.keys()], peer);
+  *#meet(peer: PopId): Steps<boolean> {
+    const hasReplied = yield* this.#exchange.compareWith(peer);
     this.#wake();
+    return hasReplied;
   }
 
   #states(): CertificateState[] {

@@ -3,21 +3,14 @@ import type { PopId } from '../../../protocol/core/ids.ts';
 import { PRELOADS_PROTOCOL, type PreloadPopReport } from '../../../protocol/replication/preload/messages.ts';
 import { isTarget, nameOf, type Preload } from '../../../protocol/replication/preload/preload.ts';
 import type { ActorContext } from '../../kernel/actor.ts';
-import { begin, Routine, type Steps, wait } from '../../kernel/steps.ts';
+import { PeerSync } from '../../kernel/peer-sync.ts';
+import { begin, type Steps, wait } from '../../kernel/steps.ts';
 import type { PreloadPeers } from './checker.ts';
-import type { PreloadPop, PreloadsDeps } from './parts.ts';
+import type { PreloadsDeps } from './parts.ts';
 
 export const CALL_MS = 5_000;
-/** Pause after a call that failed, real ms. */
-const RETRY_MS = 2_000;
-/** Interval at which preloads are compared with a random PoP, real ms. It helps one that had an older charter. */
-const REPAIR_MS = 60_000;
-const IDLE_MS = 3_600_000;
 /** Time after the start for which a PoP waits for the others before it fetches on its own, real ms. */
 const CONNECT_MS = 15_000;
-
-export type ExchangeMessage =
-  { readonly type: 'exchange' } | { readonly type: 'peer'; readonly pop: PopId; readonly isUp: boolean };
 
 /** The preloads of this PoP. */
 export interface Own {
@@ -32,50 +25,41 @@ export interface Own {
  */
 export class PreloadExchange implements PreloadPeers {
   readonly #deps: PreloadsDeps;
-  readonly #context: ActorContext<ExchangeMessage>;
+  readonly #context: ActorContext<never>;
   readonly #own: Own;
   readonly #startedAt: number;
-  readonly #rounds: Routine<ExchangeMessage>;
-  readonly #unwatch: () => void;
-  /** Connected PoPs with which a comparison is due, and those among them that have not been called yet. */
-  readonly #due = new Set<PopId>();
-  readonly #unasked = new Set<PopId>();
+  readonly #sync: PeerSync;
   /** `Report.pages` by PoP and name of the preload. */
   readonly #pages = new Map<PopId, Map<string, number>>();
 
-  constructor(deps: PreloadsDeps, context: ActorContext<ExchangeMessage>, own: Own) {
+  constructor(deps: PreloadsDeps, context: ActorContext<never>, own: Own) {
     this.#deps = deps;
     this.#context = context;
     this.#own = own;
     this.#startedAt = context.clock.monotonic();
-    this.#rounds = new Routine(context, {
-      name: 'the exchange of preloads',
-      message: { type: 'exchange' },
-      round: () => this.#round(),
+    this.#sync = new PeerSync(context, {
+      ...deps,
+      protocol: PRELOADS_PROTOCOL,
+      compare: (pop) => this.#compareAll(pop),
+      changed: (pop) => this.#pages.delete(pop),
     });
-    this.#unwatch = deps.peers.watch((pop, isUp) => context.send({ type: 'peer', pop, isUp }));
-    for (const pop of deps.peers.connected()) this.#changed(pop, true);
-  }
-
-  receive(message: ExchangeMessage): void {
-    if (message.type === 'peer') this.#changed(message.pop, message.isUp);
-    else this.#rounds.run();
   }
 
   release(): void {
-    this.#unwatch();
+    this.#sync.close();
   }
 
-  /** Starts the regular comparisons, which a PoP without preloads leaves to the others. */
-  wake(): void {
-    this.#rounds.wake();
+  /** Compares with one more PoP, which may have had an older charter before. A PoP without preloads makes no calls. */
+  repair(): void {
+    if (this.#own.all().length > 0) this.#sync.withNext();
   }
 
   /** Sends the preloads with this id to all connected PoPs. Returns the reports of those that reply. */
   *collect(id: string): Steps<Map<PopId, PreloadPopReport>> {
-    const pops = this.#connected().map(({ pop }) => pop);
-    const reports = yield* this.#compareWith(pops, id);
-    if (this.#due.size > 0) this.#rounds.wake();
+    const reports = new Map<PopId, PreloadPopReport>();
+    yield* wait(
+      Promise.all(this.#members().map((pop) => begin(this.#context, this.#collectFrom(pop, id, reports)))),
+    );
     return reports;
   }
 
@@ -85,16 +69,15 @@ export class PreloadExchange implements PreloadPeers {
   }
 
   isInformed(site: Site): boolean {
-    if (this.#unasked.size > 0) return false;
+    if (!this.#sync.hasTriedAll) return false;
     if (this.#deps.isReconciled()) return true;
     // Until purges are reconciled, such a site serves nothing from the store.
     return site.cutOff !== 'revalidate' && this.#context.clock.monotonic() - this.#startedAt > CONNECT_MS;
   }
 
   sources(preload: Preload): PopId[] {
-    const allowed = this.#connected().filter(({ pop }) => this.#deps.audience.allows(preload.site, pop));
-    const isIssuer = ({ pop }: PreloadPop) => Number(pop === preload.issuer);
-    return allowed.sort((a, b) => isIssuer(b) - isIssuer(a)).map(({ pop }) => pop);
+    const allowed = this.#members().filter((pop) => this.#deps.audience.allows(preload.site, pop));
+    return allowed.sort((a, b) => Number(b === preload.issuer) - Number(a === preload.issuer));
   }
 
   targets(preload: Preload): ReturnType<PreloadPeers['targets']> {
@@ -107,59 +90,34 @@ export class PreloadExchange implements PreloadPeers {
       .map(({ pop }) => ({ pop, pages: this.#pages.get(pop)?.get(nameOf(preload)) ?? 0 }));
   }
 
-  /** Returns the connected PoPs whose version of Presage knows preloads. */
-  #connected(): PreloadPop[] {
-    const { peers, streams, member } = this.#deps;
-    return peers.connected().flatMap((pop) => (streams.speaks(pop, PRELOADS_PROTOCOL) && member(pop)) || []);
+  /** Returns the connected members whose release knows preloads. */
+  #members(): PopId[] {
+    return this.#sync.peers().filter((pop) => this.#deps.member(pop));
   }
 
-  #changed(pop: PopId, isUp: boolean): void {
-    this.#pages.delete(pop);
-    for (const set of [this.#due, this.#unasked]) {
-      if (isUp) set.add(pop);
-      else set.delete(pop);
-    }
-    if (isUp) this.#rounds.wake();
+  *#compareAll(pop: PopId): Steps<boolean> {
+    if (this.#deps.member(pop)) yield* this.#compare(pop, undefined);
+    return true;
   }
 
-  *#round(): Steps<number> {
-    const connected = this.#connected().map(({ pop }) => pop);
-    const hasPreloads = () => this.#own.all().length > 0;
-    if (this.#due.size === 0 && hasPreloads()) {
-      const chosen = connected[Math.floor(this.#deps.random.float() * connected.length)];
-      if (chosen) this.#due.add(chosen);
-    }
-    const due = connected.filter((pop) => this.#due.has(pop));
-    for (const pop of this.#due) if (!due.includes(pop)) this.#unasked.delete(pop);
-    this.#due.clear();
-    yield* this.#compareWith(due, undefined);
-    if (this.#due.size > 0) return RETRY_MS;
-    return hasPreloads() ? REPAIR_MS : IDLE_MS;
-  }
-
-  /** Returns the reports of the PoPs that reply. The others become due. */
-  *#compareWith(pops: readonly PopId[], id: string | undefined): Steps<Map<PopId, PreloadPopReport>> {
-    const replies = yield* wait(Promise.all(pops.map((pop) => begin(this.#context, this.#compare(pop, id)))));
-    return new Map(replies.filter((reply) => reply !== undefined));
-  }
-
-  *#compare(pop: PopId, id: string | undefined): Steps<[PopId, PreloadPopReport] | undefined> {
-    const request = { id, preloads: this.#own.all().filter(this.sharedWith(pop, id)) };
+  *#collectFrom(pop: PopId, id: string, reports: Map<PopId, PreloadPopReport>): Steps {
     try {
-      const reply = yield* wait(
-        this.#deps.streams.call(pop, PRELOADS_PROTOCOL, request, { deadlineMs: CALL_MS }),
-      );
-      const pages = (id !== undefined && this.#pages.get(pop)) || new Map<string, number>();
-      for (const { preload, report } of reply.preloads)
-        if (preload.id === (id ?? preload.id)) pages.set(nameOf(preload), report.pages);
-      this.#pages.set(pop, pages);
-      yield* wait(this.#own.learn(reply.preloads.map(({ preload }) => preload).filter(this.sharedWith(pop))));
-      return [pop, reply];
+      reports.set(pop, yield* this.#compare(pop, id));
     } catch {
-      this.#due.add(pop);
-      return undefined;
-    } finally {
-      if (id === undefined) this.#unasked.delete(pop);
+      void this.#sync.with(pop);
     }
+  }
+
+  *#compare(pop: PopId, id: string | undefined): Steps<PreloadPopReport> {
+    const request = { id, preloads: this.#own.all().filter(this.sharedWith(pop, id)) };
+    const reply = yield* wait(
+      this.#deps.streams.call(pop, PRELOADS_PROTOCOL, request, { deadlineMs: CALL_MS }),
+    );
+    const pages = (id !== undefined && this.#pages.get(pop)) || new Map<string, number>();
+    for (const { preload, report } of reply.preloads)
+      if (preload.id === (id ?? preload.id)) pages.set(nameOf(preload), report.pages);
+    this.#pages.set(pop, pages);
+    yield* wait(this.#own.learn(reply.preloads.map(({ preload }) => preload).filter(this.sharedWith(pop))));
+    return reply;
   }
 }

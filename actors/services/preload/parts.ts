@@ -46,7 +46,7 @@ export interface Downloads {
   forgetFailures(): void;
 }
 
-export interface PreloadsDeps extends Pick<World, 'demand' | 'random'> {
+export interface PreloadsDeps extends Pick<World, 'demand'> {
   readonly self: PreloadPop;
   readonly sites: Sites;
   readonly streams: Streams;

@@ -27,7 +27,7 @@ import type { Report } from '../../../protocol/replication/preload/progress.ts';
 import type { ActorContext, ActorRef, ActorReply, Behavior, CreateBehavior } from '../../kernel/actor.ts';
 import { begin, type Steps } from '../../kernel/steps.ts';
 import { type CheckMessage, PreloadChecker } from './checker.ts';
-import { CALL_MS, type ExchangeMessage, PreloadExchange } from './exchange.ts';
+import { CALL_MS, PreloadExchange } from './exchange.ts';
 import { FileList } from './list.ts';
 import type { PreloadsDeps } from './parts.ts';
 import { pageKey } from './tables.ts';
@@ -50,6 +50,8 @@ import { pageKey } from './tables.ts';
 const SWEEP_MS = 3_600_000;
 /** Pause after a sweep that the disk has refused, real ms. */
 const RETRY_MS = 60_000;
+/** Interval at which preloads are compared with one PoP, real ms. */
+const REPAIR_MS = 60_000;
 
 const NO_REPORT: Report = {
   pages: 0,
@@ -93,10 +95,9 @@ export type PreloadsMessage =
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message =
   | PreloadsMessage
-  | ExchangeMessage
   | CheckMessage
   | { readonly type: 'learn'; readonly preloads: readonly Preload[]; readonly reply: ActorReply<void> }
-  | { readonly type: 'sweep' };
+  | { readonly type: 'repair' | 'sweep' };
 
 interface Entry {
   readonly preload: Preload;
@@ -144,6 +145,7 @@ class Preloads implements Behavior<Message> {
       learn: (preloads) =>
         new Promise((ok, fail) => context.send({ type: 'learn', preloads, reply: { ok, fail } })),
     });
+    context.every(REPAIR_MS, { type: 'repair' });
   }
 
   async restore(): Promise<void> {
@@ -172,9 +174,8 @@ class Preloads implements Behavior<Message> {
         return;
       case 'check':
         return this.#entries.get(message.name)?.checker?.check();
-      case 'exchange':
-      case 'peer':
-        return this.#exchange.receive(message);
+      case 'repair':
+        return this.#exchange.repair();
       case 'sweep':
         return this.#sweep();
     }
@@ -307,7 +308,7 @@ class Preloads implements Behavior<Message> {
       overdueAt: context.clock.monotonic() + lengthOf(preload),
     });
     this.#sweepIn(0);
-    this.#exchange.wake();
+    this.#exchange.repair();
     if (checker) return checker.start();
     kept.clear(name);
     await tables.clear(preload);

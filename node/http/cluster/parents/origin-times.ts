@@ -1,6 +1,9 @@
+import { PeerSync } from '../../../../actors/kernel/peer-sync.ts';
+import { type Steps, wait } from '../../../../actors/kernel/steps.ts';
 import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
 import type { PopId, SiteId } from '../../../../protocol/core/ids.ts';
 import type { Clock } from '../../../../protocol/core/ports/clock.ts';
+import type { Log } from '../../../../protocol/core/ports/log.ts';
 import type { Peers } from '../../../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../../../protocol/core/ports/streams.ts';
 import type { FetchTimes } from '../../../../protocol/placement/fetch-times.ts';
@@ -27,6 +30,7 @@ export interface OriginTimesDeps {
   readonly sites: Pick<Sites, 'ofId'>;
   readonly fetchTimes: FetchTimes;
   readonly clock: Clock;
+  readonly log: Log;
 }
 
 interface SiteTimes {
@@ -42,8 +46,9 @@ export class OriginTimes {
   readonly #sites = new BoundedMap<SiteId, SiteTimes>(ORIGIN_TIMES_MAX);
   /** For each origin, the site for which most PoPs have told a time. It stands in for the quiet sites of that origin. */
   readonly #bestKnown = new BoundedMap<string, SiteTimes['told']>(ORIGIN_TIMES_MAX);
-  /** The peers that have missed no change. */
-  readonly #current = new Set<PopId>();
+  /** The changed times of this PoP that each peer has not confirmed. */
+  readonly #unsent = new Map<PopId, Map<SiteId, OriginTime>>();
+  readonly #sync: PeerSync;
 
   constructor(deps: OriginTimesDeps) {
     this.#deps = deps;
@@ -51,8 +56,16 @@ export class OriginTimes {
       this.#heard(from, times, areAll);
       return areAll ? this.#allFor(from) : [];
     });
-    deps.peers.watch((pop, isUp) => (isUp ? this.#exchange(pop) : this.#current.delete(pop)));
-    for (const pop of deps.peers.connected()) this.#exchange(pop);
+    // Requests read and change the times directly, so there is no mailbox to go through.
+    this.#sync = new PeerSync(
+      { clock: deps.clock, log: deps.log, pipe: (work, handle) => void work.then(handle) },
+      {
+        ...deps,
+        protocol: ORIGIN_TIME_PROTOCOL,
+        compare: (pop, isNew) => this.#exchange(pop, isNew),
+        changed: (pop) => this.#unsent.delete(pop),
+      },
+    );
   }
 
   /** Records the time from a request of this PoP to the first byte of the origin's response, ms. */
@@ -72,7 +85,6 @@ export class OriginTimes {
   /** Returns the times of this PoP and of `others`, for `rankParents`. */
   of(site: SiteId, others: readonly PopId[]): Map<PopId, number | undefined> {
     const { self } = this.#deps.peers;
-    for (const pop of others) if (!this.#current.has(pop)) this.#exchange(pop);
     this.tell(site);
     const { told } = this.#timesOf(site);
     const ofOrigin = this.#bestKnown.get(this.#originOf(site));
@@ -99,7 +111,10 @@ export class OriginTimes {
     if (placeMs === null || (areAlike(ownMs, toldOwnMs) && areAlike(placeMs, toldPlaceMs))) return;
     const time: OriginTime = [site, ownMs, placeMs];
     this.#record(peers.self, time);
-    for (const pop of peers.connected()) if (audience.allows(site, pop)) this.#call(pop, [time], false);
+    for (const pop of this.#sync.peers().filter((pop) => audience.allows(site, pop))) {
+      this.#unsent.set(pop, (this.#unsent.get(pop) ?? new Map()).set(site, time));
+      void this.#sync.with(pop);
+    }
   }
 
   #record(pop: PopId, time: OriginTime): void {
@@ -117,18 +132,20 @@ export class OriginTimes {
     return pop !== this.#deps.peers.self && isNear(this.#deps.fetchTimes.peer(pop));
   }
 
-  #exchange(pop: PopId): void {
-    this.#current.add(pop);
-    this.#call(pop, this.#allFor(pop), true);
-  }
-
-  #call(pop: PopId, times: readonly OriginTime[], areAll: boolean): void {
-    const { streams } = this.#deps;
-    if (!streams.speaks(pop, ORIGIN_TIME_PROTOCOL)) return;
-    streams.call(pop, ORIGIN_TIME_PROTOCOL, { times, areAll }, { deadlineMs: DEADLINE_MS }).then(
-      (reply) => this.#heard(pop, reply, false),
-      () => this.#current.delete(pop),
+  /** Sends a peer the times that it has not confirmed. With `areAll`, both PoPs send all of their times. */
+  *#exchange(pop: PopId, areAll: boolean): Steps<boolean> {
+    const unsent = this.#unsent.get(pop);
+    const times = areAll ? this.#allFor(pop) : [...(unsent?.values() ?? [])].slice(0, ORIGIN_TIMES_MAX);
+    if (!areAll && times.length === 0) return true;
+    const call = this.#deps.streams.call(
+      pop,
+      ORIGIN_TIME_PROTOCOL,
+      { times, areAll },
+      { deadlineMs: DEADLINE_MS },
     );
+    this.#heard(pop, yield* wait(call), false);
+    for (const time of times) if (unsent?.get(time[0]) === time) unsent.delete(time[0]);
+    return true;
   }
 
   #heard(from: PopId, times: readonly OriginTime[], areAll: boolean): void {
