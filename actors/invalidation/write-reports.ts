@@ -4,7 +4,7 @@ import type { PopId } from '../../protocol/core/ids.ts';
 import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
-import { atMost, forEachOf } from '../../protocol/core/ports/waiting.ts';
+import { forEachOf } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../protocol/core/token-bucket.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
@@ -12,11 +12,13 @@ import {
   LOGGED_WRITES,
   type ReportedWrite,
   WRITES_PROTOCOL,
-  WriteLog,
 } from '../../protocol/purge/invalidation/write-log.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
+import type { ActorContext } from '../kernel/actor.ts';
+import { PeerSync } from '../kernel/peer-sync.ts';
+import { type Steps, wait } from '../kernel/steps.ts';
 import type { ReplicaStore } from '../services/storage/replicas.ts';
-import type { MissedWrites } from './missed-writes.ts';
+import type { ClientWrites } from './client-writes.ts';
 
 const CALL_DEADLINE_MS = 10_000;
 /** Rate at which the writes of one peer may concern stored responses, so that it cannot empty the store at once. */
@@ -24,8 +26,8 @@ const STORED_RATE = { perSecond: 1_000, burst: 50_000 };
 /** Concurrent reads and deletions, which share their fsyncs. */
 const READS_MAX = 64;
 
-export interface WriteReportsDeps extends Pick<World, 'clock' | 'demand' | 'metrics'> {
-  readonly missedWrites?: MissedWrites | undefined;
+export interface WriteReportsDeps extends Pick<World, 'demand'> {
+  readonly writes: ClientWrites;
   readonly purges: PurgeSet;
   readonly index: ReplicaStore;
   readonly streams: Streams;
@@ -42,86 +44,76 @@ type TryPurge = (write: Omit<ReportedWrite, 'ageMs'>) => Promise<void> | undefin
 export class WriteReports {
   readonly #deps: WriteReportsDeps;
   readonly #tryPurge: TryPurge;
-  readonly #log = new WriteLog();
+  readonly #context: ActorContext<never>;
   readonly #limit: Limit;
-  readonly #sending = new Map<PopId, Promise<void>>();
+  readonly #sync: PeerSync;
   readonly #budgets = new Map<PopId, TokenBucket>();
 
-  constructor(deps: WriteReportsDeps, tryPurge: TryPurge) {
+  constructor(deps: WriteReportsDeps, context: ActorContext<never>, tryPurge: TryPurge) {
     this.#deps = deps;
+    this.#context = context;
     this.#tryPurge = tryPurge;
-    this.#limit = declareLimit(deps.metrics, 'peer.writes', {
+    this.#limit = declareLimit(context.metrics, 'peer.writes', {
       max: LOGGED_WRITES,
-      used: () => this.#log.size,
+      used: () => deps.writes.unreported.size,
     });
-    deps.streams.handle(WRITES_PROTOCOL, (from, writes) => this.#received(from, writes));
+    this.#sync = new PeerSync(context, {
+      ...deps,
+      protocol: WRITES_PROTOCOL,
+      compare: (peer) => this.#sendTo(peer),
+    });
+    deps.streams.handle(WRITES_PROTOCOL, (from, writes) => context.serve(() => this.#received(from, writes)));
     // A child that has joined the fetch after the write takes its own copy for a newer one.
     deps.index.onRefusal = ({ site, key16, requestedAt }) => {
-      if (deps.purges.writes.isReportedAfter(key16, requestedAt)) void tryPurge({ site, key16, soft: true });
+      if (deps.purges.writes.isReportedAfter(key16, requestedAt))
+        void this.#purge({ site, key16, soft: true });
     };
   }
 
-  get isIdle(): boolean {
-    return this.#log.size === 0;
-  }
-
-  /** Whether a report would reach every member now. */
-  get reachesAll(): boolean {
-    const { peers, streams, members } = this.#deps;
-    const connected = peers.connected();
-    return members().every((pop) => connected.includes(pop) && streams.speaks(pop, WRITES_PROTOCOL));
-  }
-
-  add(write: Omit<ReportedWrite, 'ageMs'>): void {
-    this.#log.add({ ...write, at: this.#deps.clock.monotonic() });
-  }
-
-  /** Tells the connected peers what they have not heard yet. */
-  send(): void {
-    const { peers, members } = this.#deps;
-    const lost = this.#log.flush(members());
+  /** Sends the connected peers the writes that they have not confirmed. Resolves when each has replied or failed. */
+  async send(): Promise<void> {
+    const { peers, streams, writes, members } = this.#deps;
+    if (writes.unreported.size === 0) return;
+    // Nothing is kept for a release that takes no reports.
+    const older = peers.connected().filter((peer) => !streams.speaks(peer, WRITES_PROTOCOL));
+    const lost = writes.unreported.flush(members().filter((pop) => !older.includes(pop)));
     if (lost > 0) this.#limit.reject(lost);
-    for (const peer of peers.connected())
-      if (!this.#sending.has(peer))
-        this.#sending.set(
-          peer,
-          this.#sendTo(peer).finally(() => this.#sending.delete(peer)),
-        );
+    await this.#sync.withAll();
   }
 
-  /** Resolves when the connected peers have heard of all writes so far, or after `withinMs`. Never rejects. */
-  async flush(withinMs: number): Promise<void> {
-    if (this.isIdle) return;
-    this.send();
-    await atMost(this.#deps.clock, withinMs, Promise.all(this.#sending.values()));
+  close(): void {
+    this.#sync.close();
   }
 
-  async #sendTo(peer: PopId): Promise<void> {
-    const { clock, streams, audience, metrics } = this.#deps;
+  *#sendTo(peer: PopId): Steps<boolean> {
+    const { streams, audience } = this.#deps;
     try {
       for (;;) {
-        const { writes, told } = this.#log.next(peer, clock.monotonic());
-        if (writes.length === 0) return;
+        const { writes, told } = this.#deps.writes.unreported.next(peer, this.#context.clock.monotonic());
+        if (writes.length === 0) return true;
         const allowed = writes.filter(({ site }) => audience.allows(site, peer));
-        const isWanted = allowed.length > 0 && streams.speaks(peer, WRITES_PROTOCOL);
-        if (
-          isWanted &&
-          !(await streams.call(peer, WRITES_PROTOCOL, allowed, { deadlineMs: CALL_DEADLINE_MS }))
-        )
-          return;
+        const call = () => streams.call(peer, WRITES_PROTOCOL, allowed, { deadlineMs: CALL_DEADLINE_MS });
+        if (allowed.length > 0 && !(yield* wait(call()))) return false;
         told();
       }
     } catch (error) {
-      metrics.count('purge_call_failures_total', { code: codeOf(error) });
+      this.#context.metrics.count('purge_call_failures_total', { code: codeOf(error) });
+      return false;
     }
   }
 
+  /** Tries to purge through the mailbox. Resolves to whether a purge was attempted, and never rejects. */
+  #purge(write: Omit<ReportedWrite, 'ageMs'>): Promise<boolean> {
+    return this.#context.serve(() => this.#tryPurge(write)?.then(() => true) ?? false).catch(() => false);
+  }
+
   async #received(from: PopId, writes: readonly ReportedWrite[]): Promise<boolean> {
-    const { clock, demand, peers, purges, index } = this.#deps;
+    const { demand, peers, purges, index } = this.#deps;
+    const { clock } = this.#context;
     const sentAt = demand.now() - (demand.speed * (peers.roundTripMs(from, 'without-stalls') ?? 0)) / 2;
     const timeOf = ({ ageMs }: ReportedWrite) => sentAt - demand.speed * ageMs;
     for (const write of writes) purges.writes.reported(write.key16, timeOf(write));
-    for (const { key16 } of writes) this.#deps.missedWrites?.add(key16);
+    for (const { key16 } of writes) this.#deps.writes.missed?.add(key16);
     await index.listed;
     const stored = writes.filter(({ key16 }) => index.catalogue.has(key16));
     const budget = this.#budgets.get(from) ?? new TokenBucket(STORED_RATE, clock.monotonic());
@@ -140,9 +132,8 @@ export class WriteReports {
         site === write.site && (requestedAt < at || isInFuture(requestedAt, this.#deps.demand.now())),
     );
     if (older.length === 0) return;
-    const purging = this.#tryPurge(write);
-    await purging;
+    const isPurged = await this.#purge(write);
     for (const replica of older)
-      if (!purging || index.validity(replica) === 'valid') await index.drop(replica.key16, replica.variant);
+      if (!isPurged || index.validity(replica) === 'valid') await index.drop(replica.key16, replica.variant);
   }
 }

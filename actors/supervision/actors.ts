@@ -5,6 +5,7 @@ import type { Announcement } from '../../protocol/demand/announcement.ts';
 import { type Flow, mergeFlows } from '../../protocol/demand/flows.ts';
 import { HANDOVER_MS } from '../../protocol/routing/steering.ts';
 import { createAnnouncer } from '../forecasts/announcer.ts';
+import { createWritePurger } from '../invalidation/write-purger.ts';
 import type { ActorSystem } from '../kernel/system.ts';
 import { createRouter } from '../steering/router.ts';
 import { ownerOf } from './certificates.ts';
@@ -37,6 +38,7 @@ export async function startActors(
   const actors = createReferences(system);
   const tree = system.group('pop', 'one-for-one', INTENSITY, [
     superviseStorage(system, actors, parts, world),
+    system.run(actors.writePurger, createWritePurger(parts.writing)),
     superviseDemand(system, actors, parts, world),
     system.run(actors.router, routerOf(actors, parts)),
     system.run(actors.locationSharder, locationSharderOf(parts, world)),

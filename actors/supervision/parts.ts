@@ -27,6 +27,7 @@ import type { OwnAnnouncement } from '../forecasts/announcer.ts';
 import type { StoredListing } from '../forecasts/new-files.ts';
 import type { NoticeStore } from '../invalidation/notice-store.ts';
 import type { PurgeArchive } from '../invalidation/purge-archive.ts';
+import type { WritePurgerDeps } from '../invalidation/write-purger.ts';
 import type { OriginReply, WarmingSources } from '../replication/warming/warming.ts';
 import type { RenewerDeps } from '../services/certificates/renewer.ts';
 import type { WatcherPort } from '../services/indexes/watcher.ts';
@@ -51,6 +52,7 @@ export interface PopParts {
   readonly watching: WatcherPort | undefined;
   readonly releasing: Releasing;
   readonly certifying: Certifying;
+  readonly writing: WritePurgerDeps;
   readonly observations: ObservationBuffer;
   /** Returns the current load, storage space and bandwidth of this PoP. */
   capacities(): Capacities;

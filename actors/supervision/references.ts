@@ -3,6 +3,7 @@ import type { AnnouncerMessage } from '../forecasts/announcer.ts';
 import type { ForecasterMessage } from '../forecasts/forecaster.ts';
 import type { NewFilesMessage } from '../forecasts/new-files.ts';
 import type { SequencePredictorMessage } from '../forecasts/sequence-predictor.ts';
+import type { WritePurgerMessage } from '../invalidation/client-writes.ts';
 import type { NoticesMessage } from '../invalidation/notices.ts';
 import type { ActorSystem } from '../kernel/system.ts';
 import type { CatalogueMessage } from '../replication/catalogue.ts';
@@ -24,6 +25,7 @@ const reports = (capacity: number) => ({ capacity, overflow: 'drop-oldest' }) as
 export const createReferences = (system: ActorSystem) => ({
   catalogue: system.reference<CatalogueMessage>('catalogue', commands(4_096)),
   notices: system.reference<NoticesMessage>('notices', commands(4_096)),
+  writePurger: system.reference<WritePurgerMessage>('writes', commands(4_096)),
   replicator: system.reference<ReplicatorMessage>('copier', reports(1_024)),
   locationSharder: system.reference<LocationSharderMessage>('divider', commands(4_096)),
   sequencePredictor: system.reference<SequencePredictorMessage>('tracker', reports(256)),

@@ -1,4 +1,4 @@
-import type { WritePurger } from '../../actors/invalidation/write-purger.ts';
+import type { ClientWrites } from '../../actors/invalidation/client-writes.ts';
 import type { Actors } from '../../actors/supervision/actors.ts';
 import { shareWithoutLifetime } from '../../protocol/admin/advice/advice.ts';
 import type { SiteRecord } from '../../protocol/admin/advice/ledger.ts';
@@ -48,7 +48,7 @@ export function createEdge(
   pop: PopBase & {
     readonly fronts: ClusterFronts;
     readonly puller: Puller;
-    readonly writes: WritePurger;
+    readonly writes: ClientWrites;
     readonly platform: Pick<EdgeDependencies, 'origin' | 'memory'> & { yieldTurn(): Promise<void> };
     actors(): Actors;
   },

@@ -1,7 +1,7 @@
 import { isIPv4, isIPv6 } from 'node:net';
 import { VoteGuard } from '../../actors/consensus/vote-guard.ts';
+import { ClientWrites } from '../../actors/invalidation/client-writes.ts';
 import { PurgeQueue } from '../../actors/invalidation/purge-queue.ts';
-import { WritePurger } from '../../actors/invalidation/write-purger.ts';
 import { ActorSystem } from '../../actors/kernel/system.ts';
 import type { Authority } from '../../actors/services/certificates/authority.ts';
 import type { PopAddresses } from '../../actors/steering/members.ts';
@@ -279,15 +279,18 @@ export async function startPop(
     issue: (bodies) => issue(bodies, PURGE_MS),
     applied: (body) => fronts.own?.purged([{ body }]),
   });
-  const writes = new WritePurger({
+  const writing = {
     ...world,
-    purges: store.purges,
     ...connections,
+    purges: store.purges,
     index: store.replicas,
     members: () => connections.census.others(),
+  };
+  const writes = new ClientWrites({
+    ...writing,
     missedWrites: store.missedWrites,
     isStandalone: !network,
-    issue: (purge) => issue([purge], 0),
+    purger: () => actors.writePurger,
   });
   const edge: Edge = createEdge(
     config,
@@ -316,6 +319,7 @@ export async function startPop(
     watching,
     releasing,
     certifying,
+    writing: { ...writing, writes, issue: (purge) => issue([purge], 0) },
     observations,
     capacities: () => capacity.report(),
     routing,
@@ -325,7 +329,7 @@ export async function startPop(
   onClose('actors', () => actors.stop(), 10_000);
   onClose('releases', () => releasing.close());
   onClose('leave', () => actors.agreement.ask<void>((reply) => ({ type: 'leave', reply }), LEAVE_MS));
-  onClose('writes', () => writes.close());
+  onClose('writes', () => actors.writePurger.ask<void>((reply) => ({ type: 'close', reply }), 2 * PURGE_MS));
   purgeQueue.start();
   onClose('waiting purges', () => purgeQueue.close());
 

@@ -26,7 +26,7 @@ export class IndexUses {
   readonly #seen = new WeakMap<Resolved, number>();
   readonly #reported = new BoundedMap<string, number>(REPORTED_MAX);
 
-  /** See `WritePurger.reported` for `writesReported`. */
+  /** See `ClientWrites.reported` for `writesReported`. */
   constructor(clock: Clock, watcher: () => Watcher, writesReported: () => Promise<void>) {
     this.#clock = clock;
     this.#watcher = watcher;

@@ -1,0 +1,164 @@
+import type { Key16, PopId } from '../../protocol/core/ids.ts';
+import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../protocol/core/ports/streams.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import { HEAD_STATUS } from '../../protocol/core/slices.ts';
+import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
+import { STEM_LENGTH_MAX } from '../../protocol/purge/invalidation/stems.ts';
+import { WRITES_PROTOCOL, WriteLog } from '../../protocol/purge/invalidation/write-log.ts';
+import { type Change, DUE_MAX, type Write } from '../../protocol/purge/invalidation/writes.ts';
+import type { Holder } from '../../protocol/replication/catalogue/holdings.ts';
+import { variantId } from '../../protocol/replication/catalogue/versions.ts';
+import { plainSpelling } from '../../protocol/sites/spellings.ts';
+import type { ActorRef, ActorReply } from '../kernel/actor.ts';
+import type { ReplicaStore } from '../services/storage/replicas.ts';
+import type { MissedWrites } from './missed-writes.ts';
+
+/** Waiting writes above which further ones are only reported, if that reaches all members. These take 10 s. */
+const REPORTED_BACKLOG = 200;
+/** Longest delay of the response to a write, real ms. */
+const WAIT_MS = 1_000;
+/** Longest wait for a peer to take the reports before uploaded files are replicated, real ms. */
+const REPORT_MS = 3_000;
+/** A replica that is announced this soon after a write is probably older, real ms. */
+const ANNOUNCEMENT_MS = 1_000;
+
+export type WritePurgerMessage =
+  /** Writes have begun to wait for a purge or a report. */
+  | { readonly type: 'wake' }
+  /** Replies when the purges that the limits allow now are on disk. */
+  | { readonly type: 'purge'; readonly due: readonly Write[]; readonly reply: ActorReply<void> }
+  /** Replies when each connected peer has been sent the reports so far. */
+  | { readonly type: 'report'; readonly reply: ActorReply<void> }
+  /** This PoP is shutting down. Replies when the purges that still waited are issued, because they would be lost. */
+  | { readonly type: 'close'; readonly reply: ActorReply<void> };
+
+export interface ClientWritesDeps extends Pick<World, 'clock' | 'metrics'> {
+  readonly missedWrites: MissedWrites | undefined;
+  readonly purges: PurgeSet;
+  readonly index: ReplicaStore;
+  readonly streams: Streams;
+  readonly peers: Peers;
+  readonly isStandalone: boolean;
+  /** The other PoPs that may be serving. */
+  members(): readonly PopId[];
+  purger(): ActorRef<WritePurgerMessage>;
+}
+
+/**
+ * Records the writes of clients through this PoP, and decides which need a purge and which only a report. A write must
+ * apply to this PoP before its response leaves, so requests call this class directly. It outlives restarts of the actor
+ * in `write-purger.ts`, which issues the purges and sends the reports.
+ */
+export class ClientWrites {
+  readonly unreported = new WriteLog();
+  /** The purges that are not on disk yet, by scope. */
+  readonly issuing = new Map<string, Promise<void>>();
+  readonly missed: MissedWrites | undefined;
+  readonly #deps: ClientWritesDeps;
+  readonly #limit: Limit;
+
+  constructor(deps: ClientWritesDeps) {
+    const { metrics, purges, index } = deps;
+    this.#deps = deps;
+    this.missed = deps.missedWrites;
+    this.#limit = declareLimit(metrics, 'purge.writes', { max: DUE_MAX, used: () => purges.writes.size });
+    index.catalogue.peers.onHeld = (key16, holder) => this.#announced(key16, holder);
+  }
+
+  /** Whether no write waits for a purge or a report. */
+  get isIdle(): boolean {
+    return this.#deps.purges.writes.isIdle && this.unreported.size === 0;
+  }
+
+  /** Takes effect on this PoP at once. Resolves when the purges that need not wait are on disk. Never rejects. */
+  async written(changes: readonly Change[]): Promise<void> {
+    const purger = this.#deps.purger();
+    const wasIdle = this.isIdle;
+    const due = changes.flatMap((change) => this.#note(change));
+    if (due.length > 0)
+      await purger.ask<void>((reply) => ({ type: 'purge', due, reply }), WAIT_MS).catch(() => undefined);
+    else if (wasIdle && !this.isIdle) purger.notify({ type: 'wake' });
+  }
+
+  /**
+   * Resolves when the peers know of the writes so far. A peer cannot tell how long a report was delayed, so it may purge
+   * a response that was fetched after the write, but before the report. Never rejects.
+   */
+  async reported(): Promise<void> {
+    if (this.unreported.size === 0) return;
+    await this.#deps
+      .purger()
+      .ask<void>((reply) => ({ type: 'report', reply }), REPORT_MS)
+      .catch(() => undefined);
+  }
+
+  /** Returns the writes that need a purge. */
+  #note(change: Change): Write[] {
+    const {
+      purges,
+      index: { catalogue },
+      clock,
+      isStandalone,
+    } = this.#deps;
+    const { site, key, key16, views, isReplaced, isCreated, namesHash, isPosted, isFolder } = change;
+    const hashes = purges.hashesOf(site);
+    if (!hashes) return [];
+    this.missed?.add(key16);
+    const at = clock.now();
+    // Peers do not announce all that they store, so assume that they store what this PoP stores.
+    const isStored = catalogue.has(key16) || catalogue.peers.holders(key16).length > 0;
+    // The edge drops the responses of this PoP itself, but not their slices.
+    const isSliced = catalogue.get(key16).some(({ status }) => status === HEAD_STATUS);
+    const own = { hashes, at, isCreated, namesHash, target: hashes.url(key16), soft: !isReplaced };
+    const due: Write[] = [];
+    if (isStandalone ? isSliced && isReplaced : isStored && (isSliced || !this.#isBacklogged)) due.push(own);
+    else if (!isStandalone) {
+      purges.writes.watch(own);
+      this.unreported.add({ site, key16, soft: own.soft, at: clock.monotonic() });
+    }
+    // Frameworks request the data of a page with a further parameter, such as `_rsc` of Next.js.
+    const prefixes = views.filter((view) => (isPosted && isStored) || catalogue.stems.has(view));
+    const folder = key.replace(/\/?(?:\?.*)?$/, '/');
+    if (isFolder === 'unknown' ? catalogue.stems.has(folder) : isFolder) prefixes.push(folder);
+    for (const prefix of prefixes.filter(({ length }) => length <= STEM_LENGTH_MAX)) {
+      const stem = plainSpelling(prefix);
+      for (const target of hashes.targets({ kind: 'prefix', prefix }))
+        due.push({ hashes, at, target, soft: true, stem });
+    }
+    return due.flatMap((write) => this.#add(write) ?? []);
+  }
+
+  /** Whether many writes wait for a purge, and a report would reach every member instead. */
+  get #isBacklogged(): boolean {
+    const { purges, peers, streams, members } = this.#deps;
+    if (purges.writes.size - this.issuing.size < REPORTED_BACKLOG) return false;
+    const connected = peers.connected();
+    return members().every((pop) => connected.includes(pop) && streams.speaks(pop, WRITES_PROTOCOL));
+  }
+
+  #add(write: Write): Write | undefined {
+    const added = this.#deps.purges.wrote(write);
+    if (!added) this.#limit.reject();
+    return added;
+  }
+
+  /** A peer that gets no reports may have requested its replica before a write, and announced it afterwards. */
+  #announced(key16: Key16, { pop, variant, content }: Holder): void {
+    const {
+      purges,
+      index: { catalogue },
+      clock,
+    } = this.#deps;
+    const write = purges.writes.watched(key16);
+    if (!write || this.#deps.streams.speaks(pop, WRITES_PROTOCOL)) return;
+    // The replicas of this PoP are younger than the write.
+    if (catalogue.get(key16).some((replica) => replica.content === content)) return;
+    // New files are often replicated at once. A wrong clock only leaves a peer with its response until that expires.
+    const storedAt = catalogue.versions.get(variantId(key16, variant))?.stamp.time ?? 0;
+    if (write.isCreated && storedAt > write.at) return;
+    this.#add({ ...write, soft: write.soft || clock.now() - write.at > ANNOUNCEMENT_MS });
+    this.#deps.purger().notify({ type: 'wake' });
+  }
+}
