@@ -1,7 +1,7 @@
 // The readers and viewers. All chance is drawn before the start, so that each contender gets the same audience.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Random, seededRandom } from '../../../protocol/core/ports/random.ts';
-import { arrivals, below, zipfRank } from '../race/loads/load.ts';
+import { arrivals, below, clientAddress, zipfRank } from '../race/loads/load.ts';
 import { ALL_POPS, POPS } from '../race/worlds.ts';
 import { Browser, type Scene, type Visitor } from './browser.ts';
 import {
@@ -18,6 +18,7 @@ import {
 import {
   ARTICLES,
   articleOf,
+  bodyOf,
   CLIP_PATH,
   PLAYLIST,
   partsOf,
@@ -29,18 +30,31 @@ import {
 /** Time from the last byte of a page to the requests for its parts. */
 const PARSE_MS = 50;
 const ZIPF = 0.9;
+/** The old logs have one visit in `sampled`, because all would be 33 million lines. */
+const LOGS = { days: 14, sampled: 1_000 };
+const DAY_MS = 86_400_000;
 
-const anyArticle = (random: Random) => articleOf(zipfRank(random, ARTICLES, ZIPF));
+const anyArticle = (random: Random, daysAgo = 0) =>
+  articleOf(daysAgo * ARTICLES + zipfRank(random, ARTICLES, ZIPF));
 const anyThumbnail = (random: Random) => thumbnailOf(zipfRank(random, THUMBNAILS, ZIPF));
 
 export const reach = ({ now }: Pick<Scene, 'now'>, time: number): Promise<void> =>
   sleep(Math.max(0, time - now()));
 
-/** Loads a page and its parts, and recommendations that its HTML does not name. */
-async function read(browser: Browser, page: string, thumbnails: readonly string[]): Promise<void> {
+/** A page, its parts, and recommendations that its HTML does not name. */
+type Reading = readonly [page: string, ...parts: string[]];
+
+function anyReading(random: Random, daysAgo = 0): Reading {
+  const page = anyArticle(random, daysAgo);
+  return [page, ...partsOf(page), ...[1, 2, 3].map(() => anyThumbnail(random))];
+}
+
+async function read(scene: Scene, browser: Browser, [page, ...parts]: Reading): Promise<void> {
+  const at = scene.now();
   if (!(await browser.get(page))) return;
   await sleep(PARSE_MS);
-  await Promise.all([...partsOf(page), ...thumbnails].map((path) => browser.get(path)));
+  const bodies = await Promise.all(parts.map((path) => browser.get(path)));
+  if (bodies.every(Boolean)) scene.pages.push({ at, ms: scene.now() - at });
 }
 
 /** Reloads the playlist as RFC 8216 says, and skips segments whose time has passed. Returns how many were late. */
@@ -59,21 +73,22 @@ async function watch(scene: Scene, browser: Browser): Promise<number> {
   return late;
 }
 
-/** Plays all visits. Returns how many segments were late for each live viewer. */
-export async function playAudience(scene: Scene, seed: number): Promise<number[]> {
+/** Plays the visits that begin before `endMs`. Returns how many segments were late for each live viewer. */
+export async function playAudience(scene: Scene, seed: number, endMs: number): Promise<number[]> {
   const random = seededRandom(seed);
   let clients = 0;
   const visit = async <T>(at: number, region: number, site: Site, act: (browser: Browser) => Promise<T>) => {
     const [client, kind] = [++clients, random.float()];
     const user = kind < SIGNED_IN ? `user${client}` : undefined;
     const visitor: Visitor = { region, client, hasCookies: kind < WITH_COOKIES, user };
+    if (at >= endMs) return [];
     await reach(scene, at);
     const browser = new Browser(scene, site, visitor);
-    return act(browser).finally(() => browser.close());
+    return [await act(browser).finally(() => browser.close())];
   };
   const readers = arrivals(random, VISITS_PER_SECOND, END_MS / 1000).map((at) => {
-    const [page, thumbnails] = [anyArticle(random), [1, 2, 3].map(() => anyThumbnail(random))];
-    return visit(at, below(random, POPS), 'www', (browser) => read(browser, page, thumbnails));
+    const reading = anyReading(random);
+    return visit(at, below(random, POPS), 'www', (browser) => read(scene, browser, reading));
   });
   const fans = ALL_POPS.flatMap((step) =>
     CLIP.viewersMs.map((afterMs) =>
@@ -93,7 +108,20 @@ export async function playAudience(scene: Scene, seed: number): Promise<number[]
     ),
   );
   await Promise.all([...readers, ...fans]);
-  return Promise.all(viewers);
+  return (await Promise.all(viewers)).flat();
+}
+
+/** Returns the access log of the days before `now`, Unix ms. Each day had its own articles. */
+export function oldLog(seed: number, now: number): string {
+  const random = seededRandom(seed + 2_000);
+  const visits = arrivals(random, VISITS_PER_SECOND / LOGS.sampled, (LOGS.days * DAY_MS) / 1000);
+  const rows = visits.toReversed().flatMap((agoMs, visit) => {
+    const [time, client] = [Math.round(now - agoMs), clientAddress(below(random, POPS), visit)];
+    return anyReading(random, Math.ceil(agoMs / DAY_MS)).map((url) =>
+      JSON.stringify({ time, client, method: 'GET', url, status: 200, bytes: bodyOf(url, 1).length }),
+    );
+  });
+  return rows.join('\n');
 }
 
 /** Editors change files as often as readers want them. Every tenth is an article. */

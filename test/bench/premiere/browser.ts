@@ -1,9 +1,9 @@
-import { Pool } from 'undici';
+import { type Dispatcher, Pool } from 'undici';
 import { clientAddress } from '../race/loads/load.ts';
 import { siteOf } from '../race/network/ports.ts';
 import type { Origin } from './origin.ts';
 import { CLIP, PURGE_MS } from './program.ts';
-import type { LookUp } from './resolvers.ts';
+import { type LookUp, nameOf } from './resolvers.ts';
 import { bodyOf, CLIP_PATH, hostOf, PLAYLIST, RULE, type Site } from './site.ts';
 
 /** A request fails after this time without progress. */
@@ -26,6 +26,8 @@ export interface Scene {
   readonly origin: Origin;
   readonly resolvers: readonly LookUp[];
   readonly samples: Sample[];
+  /** From the request for a page to the last byte of its last part. Pages with a failed request are left out. */
+  readonly pages: Pick<Sample, 'at' | 'ms'>[];
   now(): number;
   /** Time at which the command that changes the rule has returned. */
   ruleAt: number;
@@ -43,7 +45,8 @@ export class Browser {
   readonly #scene: Scene;
   readonly #site: Site;
   readonly #visitor: Visitor;
-  #pool: Pool | undefined;
+  /** By the name that was looked up. */
+  readonly #pools = new Map<string, Promise<Pool>>();
   #pop = -1;
 
   constructor(scene: Scene, site: Site, visitor: Visitor) {
@@ -69,8 +72,7 @@ export class Browser {
         reason,
       });
     try {
-      this.#pool ??= await this.#connect();
-      const response = await this.#pool.request({ method: 'GET', path, headers: this.#headersFor(path) });
+      const response = await this.#request(path);
       const chunks: Buffer[] = [];
       let bytes = 0;
       for await (const chunk of response.body) {
@@ -90,13 +92,30 @@ export class Browser {
   }
 
   async close(): Promise<void> {
-    await this.#pool?.close();
+    await Promise.allSettled([...this.#pools.values()].map(async (pool) => (await pool).close()));
   }
 
-  async #connect(): Promise<Pool> {
+  /** Follows one redirect, without the cookies of the first host. */
+  async #request(path: string): Promise<Dispatcher.ResponseData> {
+    const pool = await this.#poolOf(nameOf(this.#site, this.#visitor.client));
+    const response = await pool.request({ method: 'GET', path, headers: this.#headersFor(path) });
+    if (response.statusCode !== 307) return response;
+    await response.body.dump();
+    const { host, pathname } = new URL(String(response.headers.location));
+    return (await this.#poolOf(host)).request({ method: 'GET', path: pathname, headers: { host } });
+  }
+
+  #poolOf(name: string): Promise<Pool> {
+    const pool = this.#pools.get(name) ?? this.#connect(name);
+    this.#pools.set(name, pool);
+    pool.catch(() => this.#pools.delete(name));
+    return pool;
+  }
+
+  async #connect(name: string): Promise<Pool> {
     const { region, client } = this.#visitor;
-    const address = await this.#scene.resolvers[region]!(this.#site, client);
-    this.#pop = siteOf(address);
+    const address = await this.#scene.resolvers[region]!(name);
+    if (this.#pop < 0) this.#pop = siteOf(address);
     return new Pool(`http://${address}`, {
       connections: 6,
       localAddress: clientAddress(region, client),

@@ -1,12 +1,14 @@
 import type { Fetch } from '../race/origin.ts';
-import type { Sample } from './browser.ts';
+import type { Sample, Scene } from './browser.ts';
 import type { Contender } from './contenders/cdn.ts';
 import { endOf, PHASES, type Phase, SEGMENTS, startOf } from './program.ts';
-import { CLIP_PATH, isThumbnail } from './site.ts';
+import { CLIP_PATH, isThumbnail, isVideo } from './site.ts';
 
 export interface Task {
   readonly contender: Contender;
   readonly seed: number;
+  /** The last phase that is played. */
+  readonly until: Phase;
   /** Further TOML for each site of Presage. */
   readonly site: string;
   readonly out: string | undefined;
@@ -16,6 +18,8 @@ export interface Task {
 export interface Cost {
   readonly cpuSeconds: number;
   readonly memoryMiB: number;
+  /** IP packets between the PoPs, and from or to the origin and the shield. */
+  readonly backboneBytes: number;
   /** Share of the machine's processor time that anything has used. */
   readonly busy: number;
 }
@@ -23,27 +27,28 @@ export interface Cost {
 export interface Run {
   /** In the order of their start. */
   readonly samples: readonly Sample[];
+  readonly pages: Scene['pages'];
   readonly fetches: readonly Fetch[];
   /** Late segments by viewer. */
   readonly late: readonly number[];
-  /** By phase. */
+  /** For each phase that was played. */
   readonly costs: readonly Cost[];
-  /** Time that the change of the rule took. */
-  readonly ruleMs: number;
   /** Files in the emptiest store at the end. */
   readonly stored: number;
 }
 
 export const COLUMNS = {
-  meanMs: 'mean ms',
+  meanMs: 'request ms',
   p99Ms: 'p99 ms',
-  videoMs: 'video ms',
+  pageMs: 'page ms',
+  videoMs: 'video start ms',
   late: 'late %',
   failed: 'failed',
   wrong: 'wrong',
   hits: 'hits %',
   firstHits: 'first hits %',
   originMB: 'origin MB',
+  backboneMB: 'backbone MB',
   cpuSeconds: 'CPU s',
   memoryMiB: 'MiB',
   busy: 'busy %',
@@ -52,18 +57,19 @@ export type Figures = Record<keyof typeof COLUMNS, number>;
 
 export const sum = (values: readonly number[]): number => values.reduce((all, value) => all + value, 0);
 export const mean = (values: readonly number[]): number => sum(values) / values.length;
+const msOf = (samples: Scene['pages']) => samples.map(({ ms }) => ms);
 const hitsOf = (samples: readonly Sample[]) =>
   100 * mean(samples.map(({ status }) => Number(/; hit/i.test(status))));
 
-/** Waits are those of the requests that got a response. A figure that does not apply is NaN. */
-export function figuresOf({ samples, fetches, late, costs }: Run, phases: readonly Phase[]): Figures {
+/** Waits are those of the readers' requests that got a response. A figure that does not apply is NaN. */
+export function figuresOf({ samples, pages, fetches, late, costs }: Run, phases: readonly Phase[]): Figures {
   const isWithin = ({ at }: { at: number }) =>
     phases.some((phase) => at >= startOf(phase) && at < endOf(phase));
   const countOf = (wanted: Sample['outcome']) =>
     samples.filter((one) => isWithin(one) && one.outcome === wanted).length;
   const served = samples.filter(({ outcome }) => outcome !== 'failed');
   const counted = served.filter(isWithin);
-  const waits = counted.map(({ ms }) => ms).sort((a, b) => a - b);
+  const waits = msOf(counted.filter(({ path }) => !isVideo(path))).sort((a, b) => a - b);
   // The first request for a file at a PoP, except for the files with which the stores were filled.
   const firsts = [...Map.groupBy(served, ({ pop, path }) => pop + path).values()]
     .map(([first]) => first!)
@@ -72,15 +78,15 @@ export function figuresOf({ samples, fetches, late, costs }: Run, phases: readon
   return {
     meanMs: mean(waits),
     p99Ms: waits[Math.floor(0.99 * waits.length)] ?? Number.NaN,
-    videoMs: mean(
-      counted.filter(({ path }) => path === CLIP_PATH || path.endsWith('.ts')).map(({ ms }) => ms),
-    ),
+    pageMs: mean(msOf(pages.filter(isWithin))),
+    videoMs: mean(msOf(counted.filter(({ path }) => path === CLIP_PATH))),
     late: phases.includes('live') ? (100 * mean(late)) / SEGMENTS.length : Number.NaN,
     failed: countOf('failed'),
     wrong: countOf('wrong'),
     hits: hitsOf(counted),
     firstHits: hitsOf(firsts),
     originMB: sum(fetches.filter(isWithin).map(({ bytes }) => bytes)) / 1e6,
+    backboneMB: sum(spent.map(({ backboneBytes }) => backboneBytes)) / 1e6,
     cpuSeconds: sum(spent.map(({ cpuSeconds }) => cpuSeconds)),
     memoryMiB: Math.max(...spent.map(({ memoryMiB }) => memoryMiB)),
     busy: 100 * Math.max(...spent.map(({ busy }) => busy)),

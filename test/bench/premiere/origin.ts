@@ -7,7 +7,7 @@ import { addressOf, siteOf } from '../race/network/ports.ts';
 import { type Fetch, KEEP_ALIVE_MS, sendFile } from '../race/origin.ts';
 import { ORIGIN, THINK_MS } from '../race/worlds.ts';
 import { SEGMENTS } from './program.ts';
-import { bodyOf, isPage, PLAYLIST } from './site.ts';
+import { ARTICLES, articleOf, bodyOf, FEED, feedOf, isPage, NEW_ARTICLES, PLAYLIST } from './site.ts';
 
 const PORT = 9_000;
 export const ORIGIN_ADDRESS = `${addressOf(ORIGIN)}:${PORT}`;
@@ -20,6 +20,7 @@ const KINDS: Record<string, readonly [type: string, lifetimeS: number]> = {
   '.woff2': ['font/woff2', 86_400],
   '.mp4': ['video/mp4', 86_400],
   '.ts': ['video/mp2t', 600],
+  '.xml': ['application/rss+xml', 60],
   '.m3u8': ['application/vnd.apple.mpegurl', 1],
 };
 
@@ -54,13 +55,19 @@ export class Origin {
     return 1 + (this.#changes.get(path)?.filter((at) => at <= time).length ?? 0);
   }
 
+  #contentOf(path: string, now: number, user: string | undefined): [version: number, body: Buffer] {
+    if (path === FEED) return now < 0 ? [1, feedOf([articleOf(ARTICLES)])] : [2, feedOf(NEW_ARTICLES)];
+    if (path === PLAYLIST)
+      return [SEGMENTS.filter(({ at }) => at <= now).length, Buffer.from(playlistAt(SEGMENTS, now))];
+    const version = this.versionAt(path, now);
+    return [version, bodyOf(path, version, user)];
+  }
+
   #respond(request: IncomingMessage, response: ServerResponse): number {
     const [path, now] = [request.url ?? '', this.#now()];
     const [type, lifetimeS] = KINDS[extname(path)] ?? KINDS['']!;
     const user = isPage(path) ? /session=(\w+)/.exec(request.headers.cookie ?? '')?.[1] : undefined;
-    const version =
-      path === PLAYLIST ? SEGMENTS.filter(({ at }) => at <= now).length : this.versionAt(path, now);
-    const body = path === PLAYLIST ? Buffer.from(playlistAt(SEGMENTS, now)) : bodyOf(path, version, user);
+    const [version, body] = this.#contentOf(path, now, user);
     const cacheControl = user ? 'private' : `public, max-age=${lifetimeS}`;
     return sendFile({ body, type, etag: `"${version}"`, cacheControl }, request, response);
   }

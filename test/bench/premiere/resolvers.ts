@@ -6,18 +6,24 @@ import { clientAddress } from '../race/loads/load.ts';
 import { addressOf } from '../race/network/ports.ts';
 import { ALL_POPS } from '../race/worlds.ts';
 import { startUnbound } from '../unbound.ts';
+import { LIVE } from './program.ts';
 import { SITES, type Site, zoneOf } from './site.ts';
 
-/** Each name of a zone has its own entry in the cache of unbound, so it stands for the resolver of one provider. */
-const PROVIDERS = 10;
+/**
+ * Each name of a zone has its own entry in the cache of unbound, so it stands for the resolver of one provider.
+ * Each viewer of the live event has another one, so that DNS can divide them.
+ */
+const PROVIDERS: Record<Site, number> = { www: 10, video: 10, live: LIVE.viewers };
 export const TTL_S = 30;
 /** A provider has more customers than are played. Their lookups let unbound renew an entry just before it expires. */
 const OTHERS_MS = 2_500;
 
 export const namesOf = (site: Site): string[] =>
-  Array.from({ length: PROVIDERS }, (_, provider) => `p${provider}.${zoneOf(site)}`);
+  Array.from({ length: PROVIDERS[site] }, (_, provider) => `p${provider}.${zoneOf(site)}`);
 
-export type LookUp = (site: Site, client: number) => Promise<string>;
+export const nameOf = (site: Site, client: number): string => namesOf(site)[client % PROVIDERS[site]]!;
+
+export type LookUp = (name: string) => Promise<string>;
 
 /** Starts the unbound of a region. All PoPs are its name servers. */
 export async function startResolver(region: number, directory: string): Promise<LookUp> {
@@ -42,12 +48,10 @@ export async function startResolver(region: number, directory: string): Promise<
     `region ${region} is sent to its PoP`,
     async () => (await resolve(zoneOf('www'))) === addressOf(region),
   );
-  const lookUp: LookUp = (site, client) => resolve(namesOf(site)[client % PROVIDERS]!);
-  for (let provider = 0; provider < PROVIDERS; provider += 1) {
-    const lookUpAll = () => Promise.allSettled(SITES.map((site) => lookUp(site, provider)));
-    void sleep((1000 * TTL_S * provider) / PROVIDERS + 100 * region).then(() =>
-      setInterval(lookUpAll, OTHERS_MS),
-    );
-  }
-  return lookUp;
+  for (const names of SITES.map(namesOf))
+    for (const [provider, name] of names.entries())
+      void sleep((1000 * TTL_S * provider) / names.length + 100 * region).then(() =>
+        setInterval(() => resolve(name).catch(() => undefined), OTHERS_MS),
+      );
+  return resolve;
 }

@@ -9,6 +9,7 @@ export const hostOf = (site: Site): string => `${site}.example.net`;
 export const zoneOf = (site: Site): string => `${site}.cdn.test`;
 
 export const ARTICLES = 300;
+export const FEED = '/feed.xml';
 export const CLIP_PATH = '/clips/trailer.mp4';
 export const PLAYLIST = '/stream/index.m3u8';
 /** The header that the changed rule adds to images. */
@@ -21,8 +22,11 @@ export const THUMBNAILS = (STORED / 2) * (1 + STRIPES);
 const [THUMBNAIL_BYTES, PAGE_BYTES] = [3_000, 20_000];
 
 export const articleOf = (rank: number): string => `/articles/${rank}`;
+/** The articles of the day. They appear when the warm-up begins. */
+export const NEW_ARTICLES = Array.from({ length: ARTICLES }, (_, rank) => articleOf(rank));
 export const thumbnailOf = (rank: number): string => `/archive/${String(rank).padStart(7, '0')}.jpg`;
 export const isPage = (path: string): boolean => path.startsWith('/articles/');
+export const isVideo = (path: string): boolean => path === CLIP_PATH || path.startsWith('/stream/');
 export const isThumbnail = (path: string): boolean => path.startsWith('/archive/');
 
 export const stockOf = (store: number): Stock => ({
@@ -36,6 +40,11 @@ export const partsOf = (page: string): string[] => [
   '/assets/logo.png',
   ...[1, 2, 3].map((image) => `${RULE.folder}${page.split('/')[2]}-${image}.jpg`),
 ];
+
+export function feedOf(pages: readonly string[]): Buffer {
+  const items = pages.map((page) => `<item><link>http://${hostOf('www')}${page}</link></item>`);
+  return Buffer.from(`<?xml version="1.0"?><rss version="2.0"><channel>${items.join('')}</channel></rss>`);
+}
 
 /** A page has the name of a signed-in `user`. */
 export function bodyOf(path: string, version: number, user = ''): Buffer {

@@ -9,7 +9,7 @@ import { Network } from '../race/network/network.ts';
 import { ALL_POPS } from '../race/worlds.ts';
 import { editsOf, playAudience, reach } from './audience.ts';
 import type { Scene } from './browser.ts';
-import type { Cdn } from './contenders/cdn.ts';
+import { type Cdn, CONTENDERS } from './contenders/cdn.ts';
 import { startNginx } from './contenders/nginx.ts';
 import { startPresage } from './contenders/presage.ts';
 import { type Cost, type Run, sum, type Task } from './figures.ts';
@@ -21,13 +21,16 @@ const SCRATCH = '/dev/shm';
 /** Time before the live event at which it is announced, ms. */
 const NOTICE_MS = 90_000;
 
-async function operate(scene: Scene, cdn: Cdn, network: Network): Promise<void> {
+async function operate(scene: Scene, cdn: Cdn, network: Network, endMs: number): Promise<void> {
+  if (endMs <= startOf('live')) return;
   await reach(scene, startOf('live') - NOTICE_MS);
   await cdn.announce(Date.now() + NOTICE_MS);
+  if (endMs <= startOf('outage')) return;
   // The costs of the phase before are read first.
   await reach(scene, startOf('outage') + 500);
   network.unplug(DYING);
   for (const child of cdn.processes[DYING]!) child.kill('SIGKILL');
+  if (endMs <= startOf('rule')) return;
   await reach(scene, startOf('rule'));
   // The command would inherit the priority.
   setPriority(0);
@@ -37,24 +40,26 @@ async function operate(scene: Scene, cdn: Cdn, network: Network): Promise<void> 
   scene.ruleAt = scene.now();
 }
 
-async function watchCosts(scene: Scene, cdn: Cdn): Promise<Cost[]> {
+async function watchCosts(scene: Scene, cdn: Cdn, network: Network, endMs: number): Promise<Cost[]> {
   const pids = cdn.processes.flat().map(({ pid }) => pid);
   const costs: Cost[] = [];
-  for (const phase of PHASES) {
+  for (const phase of PHASES.filter((one) => startOf(one) < endMs)) {
     say(`  ${phase}`);
+    network.resetCounters();
     const [before, processors] = [await Promise.all(pids.map(cpuSeconds)), watchProcessors()];
     await reach(scene, endOf(phase));
     const after = await Promise.all(pids.map(cpuSeconds));
     costs.push({
       cpuSeconds: sum(after.map((seconds, at) => Math.max(0, seconds - before[at]!))),
       memoryMiB: sum(await Promise.all(pids.map(residentMiB))),
+      backboneBytes: network.backboneBytes(),
       busy: processors().busy,
     });
   }
   return costs;
 }
 
-await serveIsolated(async ({ contender, seed, site, out }: Task): Promise<Run> => {
+await serveIsolated(async ({ contender, seed, until, site, out }: Task): Promise<Run> => {
   execFileSync('mount', ['-t', 'tmpfs', 'premiere', SCRATCH]);
   const network = new Network(WORLD);
   await network.ready;
@@ -63,24 +68,29 @@ await serveIsolated(async ({ contender, seed, site, out }: Task): Promise<Run> =
   const now = () => performance.now() - began;
   const origin = new Origin(now);
   await origin.listen(network);
-  const start = contender === 'nginx' || contender === 'split' ? startNginx : startPresage;
-  const cdn = await start({ contender, site, network, directory: SCRATCH });
+  const traits = CONTENDERS[contender];
+  const start = traits.server === 'nginx' ? startNginx : startPresage;
+  const cdn = await start({ ...traits, seed, site, network, directory: SCRATCH });
   const resolvers = await Promise.all(ALL_POPS.map((region) => startResolver(region, SCRATCH)));
   // A busy contender must not delay the origin and the clients.
   setPriority(-15);
   began = performance.now();
   say(`  set up in ${Math.round(began / 1000)} s`);
 
-  const scene: Scene = { origin, resolvers, now, samples: [], ruleAt: Number.POSITIVE_INFINITY };
-  const edits = editsOf(seed).map(async ({ at, path }) => {
-    await reach(scene, at);
-    origin.change(path);
-    await cdn.purge(path);
-  });
+  const scene: Scene = { origin, resolvers, now, samples: [], pages: [], ruleAt: Number.POSITIVE_INFINITY };
+  const endMs = endOf(until);
+  const edits = editsOf(seed)
+    .filter(({ at }) => at < endMs)
+    .map(async ({ at, path }) => {
+      await reach(scene, at);
+      origin.change(path);
+      await cdn.purge(path);
+    });
   const [late, costs] = await Promise.all([
-    playAudience(scene, seed),
-    watchCosts(scene, cdn),
-    operate(scene, cdn, network),
+    playAudience(scene, seed, endMs),
+    watchCosts(scene, cdn, network, endMs),
+    operate(scene, cdn, network, endMs),
+    cdn.published(),
     ...edits,
   ]);
 
@@ -91,10 +101,10 @@ await serveIsolated(async ({ contender, seed, site, out }: Task): Promise<Run> =
         writeFileSync(join(out, `${contender}-${seed}.${WORLD.pops[pop]}.${extension}`), text);
   return {
     samples: scene.samples.sort((a, b) => a.at - b.at),
+    pages: scene.pages,
     fetches: origin.fetches,
     late,
     costs,
-    ruleMs: scene.ruleAt - startOf('rule'),
     stored: Math.min(...(await Promise.all(living.map(cdn.stored)))),
   };
 });

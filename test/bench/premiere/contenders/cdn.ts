@@ -4,16 +4,32 @@ import type { Network } from '../../race/network/network.ts';
 import { addressOf } from '../../race/network/ports.ts';
 import { hostOf, stockOf } from '../site.ts';
 
+/** What a contender runs, and what its operator knows. Only contenders that know the same are compared. */
+export interface Traits {
+  readonly server: 'presage' | 'nginx';
+  /** Whether the operator prepares for the live event. */
+  readonly isTold: boolean;
+  /** Whether the servers read the feed of new articles. */
+  readonly hasFeed: boolean;
+  readonly hasForecasts: boolean;
+}
+
+const PRESAGE: Traits = { server: 'presage', isTold: true, hasFeed: false, hasForecasts: true };
+const NGINX: Traits = { ...PRESAGE, server: 'nginx', hasForecasts: false };
+
 export const CONTENDERS = {
-  nginx: 'nginx',
-  split: 'nginx, event split by hand',
-  presage: 'Presage',
-  'no-forecasts': 'Presage without forecasts',
-};
+  presage: PRESAGE,
+  nginx: NGINX,
+  'presage-untold': { ...PRESAGE, isTold: false },
+  'nginx-untold': { ...NGINX, isTold: false },
+  'presage-feed': { ...PRESAGE, hasFeed: true },
+  'nginx-feed': { ...NGINX, hasFeed: true },
+  'no-forecasts': { ...PRESAGE, hasForecasts: false },
+} satisfies Record<string, Traits>;
 export type Contender = keyof typeof CONTENDERS;
 
-export interface Stage {
-  readonly contender: Contender;
+export interface Stage extends Traits {
+  readonly seed: number;
   /** See `Task.site`. */
   readonly site: string;
   readonly network: Network;
@@ -25,6 +41,8 @@ export interface Stage {
 export interface Cdn {
   /** By site. */
   readonly processes: readonly (readonly ChildProcess[])[];
+  /** Reacts to the new articles in the feed, unless the servers do that themselves. */
+  published(): Promise<unknown>;
   purge(path: string): Promise<unknown>;
   /** Prepares for the live event, which starts at a Unix time. */
   announce(at: number): Promise<unknown>;

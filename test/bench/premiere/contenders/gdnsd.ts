@@ -16,16 +16,13 @@ const resourceOf = (targetOf: (pop: number) => string) =>
   `{ map => world, service_types => web, dcmap => { ${ALL_POPS.map((pop) => `${WORLD.pops[pop]} => ${targetOf(pop)}`)} } }`;
 
 /**
- * By default, gdnsd gives up on a PoP after 100 s. Here it checks about as Presage does. The resource `event` sends half
- * of the live event's region to the next PoP, which fills the nearest one to three quarters.
+ * By default, gdnsd gives up on a PoP after 100 s. Here it checks about as Presage does. The resource `event` maps the
+ * region of the live event to the next PoP, which was faster than to split it.
  */
 const configOf = (pop: number, home: string) => `
 options => { listen => ${addressOf(pop)}, run_dir => ${home}/run, state_dir => ${home}/state }
 service_types => { web => { plugin => http_status, url_path => /health, interval => 3, timeout => 2, up_thresh => 2, ok_thresh => 2, down_thresh => 3 } }
 plugins => {
-  weighted => { halves => { service_types => web, ${byDistance(LIVE.region)
-    .slice(0, 2)
-    .map((one) => `${WORLD.pops[one]} => [${addressOf(one)}, 1]`)} } }
   geoip => {
     maps => { world => {
       datacenters => [${namesOf(ALL_POPS)}]
@@ -33,19 +30,18 @@ plugins => {
     } }
     resources => {
       nearest => ${resourceOf(addressOf)}
-      event => ${resourceOf((one) => (one === LIVE.region ? '"%weighted!halves"' : addressOf(one)))}
+      event => ${resourceOf((one) => addressOf(one === LIVE.region ? byDistance(one)[1]! : one))}
     }
   }
 }`;
 
-export function startGdnsd({ contender, network, directory }: Stage, pop: number): ChildProcess {
+export function startGdnsd({ isTold, network, directory }: Stage, pop: number): ChildProcess {
   const home = join(directory, `gdnsd-${pop}`);
   const recordsOf = (site: Site) => [
     '@ SOA ns0 hostmaster 1 7200 1800 259200 60',
     ...ALL_POPS.flatMap((one) => [`@ NS ns${one}`, `ns${one} A ${addressOf(one)}`]),
     ...['@', '*'].map(
-      (name) =>
-        `${name} ${TTL_S}/${TTL_S} DYNA geoip!${contender === 'split' && site === 'live' ? 'event' : 'nearest'}\n`,
+      (name) => `${name} ${TTL_S} DYNA geoip!${isTold && site === 'live' ? 'event' : 'nearest'}\n`,
     ),
   ];
   mkdirSync(join(home, 'zones'), { recursive: true });

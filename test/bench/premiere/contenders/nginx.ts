@@ -2,13 +2,16 @@ import { spawn } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Pool } from 'undici';
+import { forEachOf } from '../../../../protocol/core/ports/waiting.ts';
 import { stop } from '../../http-servers.ts';
 import { nginxConfig } from '../../race/contenders/nginx.ts';
+import { clientAddress } from '../../race/loads/load.ts';
 import { addressOf } from '../../race/network/ports.ts';
 import { ALL_POPS, ORIGIN } from '../../race/worlds.ts';
 import { fillNginx, nginxFileOf } from '../../size/prefill.ts';
 import { ORIGIN_ADDRESS } from '../origin.ts';
-import { RULE, stockOf } from '../site.ts';
+import { hostOf, NEW_ARTICLES, partsOf, RULE, stockOf } from '../site.ts';
 import { type Cdn, type Stage, storePattern } from './cdn.ts';
 import { startGdnsd } from './gdnsd.ts';
 
@@ -17,6 +20,7 @@ const CACHES = [...ALL_POPS, ORIGIN];
 const BLOCK_BYTES = 4_096;
 /** nginx does not tell when a reload has taken effect. */
 const RELOAD_MS = 1_000;
+const WARMING_REQUESTS = 8;
 const PROXY =
   'proxy_pass http://next; proxy_set_header Connection ""; add_header Cache-Status "nginx; $upstream_cache_status";';
 
@@ -52,6 +56,16 @@ const configOf = (site: number, rule = '') =>
     ${rule}
   }`);
 
+/** Does the work of a script that requests each article of the feed, with its parts, from a PoP. */
+function warm(pop: number): Promise<void> {
+  const paths = NEW_ARTICLES.flatMap((page) => [page, ...partsOf(page)]);
+  const pool = new Pool(`http://${addressOf(pop)}`, { localAddress: clientAddress(pop, 0) });
+  return forEachOf([...new Set(paths)], WARMING_REQUESTS, async (path) => {
+    const { body } = await pool.request({ method: 'GET', path, headers: { host: hostOf('www') } });
+    await body.arrayBuffer();
+  });
+}
+
 export async function startNginx(stage: Stage): Promise<Cdn> {
   const homeOf = (site: number) => join(stage.directory, `nginx-${site}`);
   const configure = (site: number, rule?: string) =>
@@ -74,6 +88,7 @@ export async function startNginx(stage: Stage): Promise<Cdn> {
       server.process,
       ...(site === ORIGIN ? [] : [startGdnsd(stage, site)]),
     ]),
+    published: async () => stage.hasFeed && Promise.all(ALL_POPS.map(warm)),
     // The free nginx has no purges, so operators delete its files, at the shield first.
     async purge(path) {
       for (const site of CACHES.toReversed()) rmSync(nginxFileOf(homeOf(site), path), { force: true });

@@ -8,10 +8,11 @@ import { isMeshed, mapOf, outputOf, PRESAGE } from '../../race/contenders/presag
 import { addressOf } from '../../race/network/ports.ts';
 import { ALL_POPS, ORIGIN } from '../../race/worlds.ts';
 import { fillPresage } from '../../size/prefill.ts';
+import { oldLog } from '../audience.ts';
 import { ORIGIN_ADDRESS } from '../origin.ts';
 import { LIVE, WORLD } from '../program.ts';
 import { namesOf } from '../resolvers.ts';
-import { hostOf, PLAYLIST, RULE, SITES, type Site, stockOf, zoneOf } from '../site.ts';
+import { FEED, hostOf, PLAYLIST, RULE, SITES, type Site, stockOf, zoneOf } from '../site.ts';
 import { type Cdn, type Stage, storePattern } from './cdn.ts';
 
 const PRESETS: Record<Site, string> = { www: 'static', video: 'vod', live: 'hls' };
@@ -19,7 +20,7 @@ const PRESETS: Record<Site, string> = { www: 'static', video: 'vod', live: 'hls'
 const SECRET = randomBytes(32);
 
 /** GeoIP does not know these addresses, so the charter has the same map as gdnsd. */
-const charterOf = (hasForecasts: boolean, further: string, rule: string): string =>
+const charterOf = ({ hasForecasts, hasFeed, site: further }: Stage, rule: string): string =>
   [
     ...mapOf(WORLD),
     hasForecasts ? '' : 'horizon = "1s"',
@@ -31,13 +32,15 @@ const charterOf = (hasForecasts: boolean, further: string, rule: string): string
       `zone = "${zoneOf(site)}"`,
       `preset = "${PRESETS[site]}"`,
       further,
+      site === 'live' ? 'overflow = true' : '',
+      site === 'www' && hasFeed ? `watch = ["${FEED}"]` : '',
       site === 'www' ? `secret = "${SECRET.toString('hex')}"\nrules = [${rule}]` : '',
     ]),
   ].join('\n');
 
-/** Follows the tutorial "From one machine to three", and then fills the stores. */
-export async function startPresage({ contender, site: further, network, directory }: Stage): Promise<Cdn> {
-  const hasForecasts = contender === 'presage';
+/** Follows the tutorial "From one machine to three", fills the stores, and imports the old logs. */
+export async function startPresage(stage: Stage): Promise<Cdn> {
+  const { network, directory } = stage;
   const dataOf = (pop: number) => join(directory, WORLD.pops[pop]!);
   const launch = (site: number, words: readonly string[]) =>
     network.at(site, () =>
@@ -45,7 +48,7 @@ export async function startPresage({ contender, site: further, network, director
     );
   const command = (site: number, ...words: string[]) => outputOf(launch(site, words));
   const apply = (rule: string, ...flags: string[]) => {
-    writeFileSync(join(directory, 'operator/charter.toml'), charterOf(hasForecasts, further, rule));
+    writeFileSync(join(directory, 'operator/charter.toml'), charterOf(stage, rule));
     return command(ORIGIN, 'apply', 'operator/charter.toml', ...flags);
   };
   const identities = [
@@ -89,14 +92,17 @@ export async function startPresage({ contender, site: further, network, director
     ALL_POPS.map((pop) => fillPresage(dataOf(pop), { host: hostOf('www'), secret: SECRET }, stockOf(pop))),
   );
   const pops = await meshed(ALL_POPS.map((pop) => start(pop, `--storage-budget=${budgets[pop]}B`)));
+  writeFileSync(join(directory, 'access.log'), oldLog(stage.seed, Date.now()));
+  await command(0, 'ingest', 'access.log', `--host=${hostOf('www')}`, `--data-dir=${dataOf(0)}`);
 
   return {
     processes: pops.map((daemon) => [daemon.process]),
+    published: async () => undefined,
     purge: (path) => pops[0]!.rpc('purge', { url: hostOf('www') + path }),
     async announce(at) {
       const bandwidth = (LIVE.viewers * LIVE.segmentBytes * 1000) / LIVE.segmentMs;
       const event = { url: hostOf('live') + PLAYLIST, at, region: WORLD.pops[LIVE.region], bandwidth };
-      if (hasForecasts) await pops[0]!.rpc('announce', event);
+      if (stage.isTold) await pops[0]!.rpc('announce', event);
     },
     changeRule: () => apply(`{ path = ["${RULE.folder}*"], responseHeaders.${RULE.name} = "${RULE.value}" }`),
     stored: async (pop) => (await pops[pop]!.rpc<Result<'status'>>('status')).storage.replicas,

@@ -14,6 +14,8 @@ export interface Counters {
   readonly connections: Float64Array;
   /** How often a server sent data after its client had. */
   readonly exchanges: Float64Array;
+  /** Its only entry has the bytes of all packets that are not from or to clients. */
+  readonly backbone: Float64Array;
   /** Packets by the whole ms by which they were late. The last entry includes all later ones. */
   readonly lateness: Float64Array;
 }
@@ -99,6 +101,7 @@ function receive(): void {
     leavesAt = Math.max(leavesAt, uplinks[uplink]!) + length / (125 * uplinkMbit);
     uplinks[uplink] = leavesAt;
   }
+  if (Math.max(from, to) < CLIENTS) add(counters.backbone, 0, length - IP_AT);
   if (isKnown) count(service, from, to, length - IP_AT);
   link.freeAt = Math.max(link.freeAt, leavesAt) + length / BYTES_PER_MS;
   const whole = Buffer.from(buffer.subarray(0, length));

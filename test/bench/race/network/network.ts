@@ -89,6 +89,7 @@ export class Network {
     bytes: sharedArray(PORTS),
     connections: sharedArray(PORTS),
     exchanges: sharedArray(PORTS),
+    backbone: sharedArray(1),
     lateness: sharedArray(LATE_MAX_MS + 1),
   };
   /** Resolves when the delay line has started. */
@@ -142,6 +143,11 @@ export class Network {
     const index = portOf(contender, service) - FIRST_PORT;
     const { bytes, connections, exchanges } = this.#counters;
     return { bytes: bytes[index]!, connections: connections[index]!, exchanges: exchanges[index]! };
+  }
+
+  /** Returns the bytes between the PoPs and the origin's site, on all ports. */
+  backboneBytes(): number {
+    return this.#counters.backbone[0]!;
   }
 
   /** Returns the whole ms by which the latest 1 % of the packets were late. */
