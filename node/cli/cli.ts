@@ -1,4 +1,4 @@
-import { Command, CommanderError, InvalidArgumentError, Option } from 'commander';
+import { Argument, Command, CommanderError, InvalidArgumentError, Option } from 'commander';
 import { coded, ERRORS, type PresageError } from '../../protocol/core/errors.ts';
 import { explainConfig } from '../config/config.ts';
 import { flagOf, PATHS, specOf, variableOf } from '../config/keys.ts';
@@ -61,12 +61,25 @@ export async function defineCommands(
   ingestCommand(program, io, exit);
   preloadCommand(program, io, exit);
   dashboardCommand(program, io);
+  completionCommand(program, io);
   if (!program.commands.some((command) => command.name() === args[0])) {
     const { addRpcCommands } = await import('./rpc-commands.ts');
     addRpcCommands(program, io, exit);
   }
   groupCommands(program);
   return program;
+}
+
+/** Returns all commands with all their options, in the order of the help. */
+export async function allCommands(io: CommandIo): Promise<Command[]> {
+  const defined = async (args: string[]) => (await defineCommands(args, io, () => undefined)).commands;
+  const all = (await defined([])).map(async (command) => {
+    const isComplete = command.options.length + command.commands.length > 0;
+    return isComplete
+      ? command
+      : ((await defined([command.name()])).find((one) => one.name() === command.name()) ?? command);
+  });
+  return Promise.all(all);
 }
 
 /** Prints the code, message and remedy of an error, as text or as one JSON object. */
@@ -304,6 +317,26 @@ function dashboardCommand(program: Command, io: CommandIo): void {
       io.stdout.write(`${options.json ? jsonText({ link }) : link}\n`);
     });
 }
+
+function completionCommand(program: Command, io: CommandIo): void {
+  program
+    .command('completion')
+    .summary('Print the completion script for a shell')
+    .description('Print the script that completes commands and options. The Debian package has installed it.')
+    .addArgument(new Argument('<SHELL>', 'Name of the shell').choices(['bash', 'zsh', 'fish']))
+    .addHelpText('after', COMPLETION_HELP)
+    .action(async (shell: import('./completion.ts').Shell) => {
+      const { completionScript } = await import('./completion.ts');
+      io.stdout.write(completionScript(shell, await allCommands(io)));
+    });
+}
+
+const COMPLETION_HELP = `
+To install it for yourself:
+  bash  echo 'source <(presage completion bash)' >> ~/.bashrc
+  zsh   echo 'source <(presage completion zsh)' >> ~/.zshrc, after compinit
+  fish  presage completion fish > ~/.config/fish/completions/presage.fish
+`;
 
 function ingestCommand(program: Command, io: CommandIo, exit: (code: number) => void): void {
   withDaemon(withLogOptions(program.command('ingest')).summary('Import requests from access logs'))

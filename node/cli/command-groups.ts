@@ -27,7 +27,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
     'ingest',
   ],
   'Commands for DNS, TLS and access:': ['dns', 'link', 'certificate', 'sign', 'token'],
-  'Commands to explore Presage:': ['demo', 'simulate', 'predict', 'help'],
+  'Commands to explore Presage:': ['demo', 'simulate', 'predict', 'completion', 'help'],
 };
 const ORDER = Object.values(GROUPS).flat();
 

@@ -1,5 +1,5 @@
 import { Command, Help, type Option } from 'commander';
-import { defineCommands } from '../../node/cli/cli.ts';
+import { allCommands } from '../../node/cli/cli.ts';
 import { withDaemon } from '../../node/cli/daemon-options.ts';
 import { flagOf, PATHS } from '../../node/config/keys.ts';
 import { processIo } from '../../node/platform/terminal.ts';
@@ -62,12 +62,8 @@ function sectionsOf(command: Command): string[] {
 export async function commandsPage(): Promise<string> {
   // Some defaults depend on the environment, and on a cluster in the current directory.
   const io = { ...processIo(), env: {}, cwd: import.meta.dirname };
-  const defined = async (args: string[]) => (await defineCommands(args, io, () => undefined)).commands;
-  const names = (await defined([])).map(nameOf).toSorted();
-  const sections: string[] = [];
-  for (const name of names) {
-    const commands = await defined([name]);
-    sections.push(...commands.filter((command) => command.name() === name).flatMap(sectionsOf));
-  }
+  const commands = (await allCommands(io)).sort((a, b) => (a.name() < b.name() ? -1 : 1));
+  const names = commands.map(nameOf);
+  const sections = commands.flatMap(sectionsOf);
   return page(INTRO, names.map((name) => `[${name}](#${anchorOf(name)})`).join(', '), ...sections);
 }
