@@ -1,5 +1,5 @@
 import { PresageError } from '../../protocol/core/errors.ts';
-import type { PopId, RegionId } from '../../protocol/core/ids.ts';
+import type { Key16, PopId, RegionId } from '../../protocol/core/ids.ts';
 import type { DemandClock } from '../../protocol/core/ports/clock.ts';
 import type { Table } from '../../protocol/core/ports/database.ts';
 import type { Gossip } from '../../protocol/core/ports/gossip.ts';
@@ -20,11 +20,18 @@ export interface OwnAnnouncement {
   readonly name: Name;
 }
 
+/** An announcement, and the PoP on which it was made. */
+export interface ListedAnnouncement extends Announcement {
+  readonly by: PopId;
+}
+
 export type AnnouncerMessage =
   /** An operator's announcement; answered when it is durable. */
   | { readonly type: 'announce'; readonly own: OwnAnnouncement; readonly reply: ActorReply<void> }
+  /** Drops the announcements of a resource here. Answered with whether this PoP had made one, when that is durable. */
+  | { readonly type: 'cancel'; readonly key16: Key16; readonly reply: ActorReply<boolean> }
   /** The open announcements of all PoPs. */
-  | { readonly type: 'list'; readonly reply: ActorReply<readonly Announcement[]> };
+  | { readonly type: 'list'; readonly reply: ActorReply<readonly ListedAnnouncement[]> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message = AnnouncerMessage | { readonly type: 'tick' };
@@ -44,7 +51,7 @@ export interface AnnouncerDeps {
 }
 
 /** How long before and after its start an announcement has effect, demand ms. */
-const LEAD_MS = 1_000 * ANNOUNCED_S;
+export const LEAD_MS = 1_000 * ANNOUNCED_S;
 const TICK_MS = 5_000;
 /** Interval at which own announcements are repeated, real ms, because a PoP may have joined or missed them. */
 const REPEAT_MS = 60_000;
@@ -67,6 +74,8 @@ class Announcer implements Behavior<Message> {
   /** The latest announcements of each PoP. Only those of this PoP are on disk, because the others repeat theirs. */
   readonly #announcements = new Map<PopId, readonly Announcement[]>();
   #publishedAt = 0;
+  /** Demand time until which a peer may still act on an announcement that was cancelled here, ms. */
+  #cancelledUntil = 0;
 
   constructor(deps: AnnouncerDeps, context: ActorContext<Message>, own: readonly Announcement[]) {
     this.#deps = deps;
@@ -84,8 +93,12 @@ class Announcer implements Behavior<Message> {
     switch (message.type) {
       case 'announce':
         return this.#announce(message.own, message.reply);
+      case 'cancel':
+        return this.#cancel(message.key16, message.reply);
       case 'list':
-        return message.reply.ok([...this.#announcements.values()].flat());
+        return message.reply.ok(
+          [...this.#announcements].flatMap(([by, list]) => list.map((one) => ({ ...one, by }))),
+        );
       case 'tick':
         return this.#tick();
     }
@@ -106,6 +119,20 @@ class Announcer implements Behavior<Message> {
     this.#deps.names.learn(announcement.key16, name);
     this.#announcements.set(this.#deps.self, [...others, announcement]);
     reply.ok();
+    await this.#publish();
+  }
+
+  async #cancel(key16: Key16, reply: ActorReply<boolean>): Promise<void> {
+    const own = this.#own.find((one) => one.key16 === key16);
+    if (own) await this.#deps.table.del(key16, { sync: true });
+    for (const [pop, list] of this.#announcements)
+      this.#announcements.set(
+        pop,
+        list.filter((one) => one.key16 !== key16),
+      );
+    reply.ok(own !== undefined);
+    if (!own) return;
+    this.#cancelledUntil = Math.max(this.#cancelledUntil, own.at + LEAD_MS);
     await this.#publish();
   }
 
@@ -141,7 +168,8 @@ class Announcer implements Behavior<Message> {
 
   async #publish(): Promise<void> {
     this.#publishedAt = this.#context.clock.monotonic();
-    if (this.#own.length === 0) return;
+    // An empty list replaces the earlier one, also at PoPs that have missed the cancellation or do not know that call.
+    if (this.#own.length === 0 && this.#deps.demand.now() > this.#cancelledUntil) return;
     await publish(this.#context, this.#deps.gossip, ANNOUNCEMENT_TOPIC, this.#own);
   }
 }

@@ -2,6 +2,7 @@ import type { PresageError } from '../../protocol/core/errors.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { fileOfHead } from '../../protocol/core/slices.ts';
 import type { Announcement } from '../../protocol/demand/announcement.ts';
+import { CANCELLATION_PROTOCOL } from '../../protocol/demand/announcement.ts';
 import { type Flow, mergeFlows } from '../../protocol/demand/flows.ts';
 import { HANDOVER_MS } from '../../protocol/routing/steering.ts';
 import { createAnnouncer } from '../forecasts/announcer.ts';
@@ -77,8 +78,16 @@ function routerOf({ warmer, forecaster }: ActorReferences, parts: PopParts) {
   });
 }
 
-function announcerOf({ replicator, router }: ActorReferences, parts: PopParts, { demand }: World) {
+/** Longest wait until a cancelled announcement is deleted from the disk, real ms. */
+const CANCEL_MS = 3_000;
+
+function announcerOf({ announcer, replicator, router }: ActorReferences, parts: PopParts, { demand }: World) {
   const { self, network, storage, resources } = parts;
+  network.streams.handle(CANCELLATION_PROTOCOL, async (from, key16) => {
+    const name = resources.names.get(key16);
+    if (name && !network.audience.allows(name.site, from)) return false;
+    return announcer.ask<boolean>((reply) => ({ type: 'cancel', key16, reply }), CANCEL_MS);
+  });
   return createAnnouncer({
     self: self.pop,
     gossip: network.gossip,

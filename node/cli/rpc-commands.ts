@@ -49,24 +49,38 @@ export function addRpcCommands(program: Command, io: CommandIo, exit: (code: num
   const groupOf = (name: string) =>
     program.commands.find((command) => command.name() === name) ??
     program.command(name).summary(GROUPS[name] ?? '');
-  for (const method of Object.keys(METHODS).filter(isMethodName)) {
-    if (!VIEWS[method].command) continue;
-    const dot = method.indexOf('.');
-    const parent = dot < 0 ? program : groupOf(method.slice(0, dot));
-    addCommand(parent, method.slice(dot + 1), method, { io, exit });
+  const methods = Object.keys(METHODS)
+    .filter(isMethodName)
+    .filter((method) => VIEWS[method].command);
+  for (const method of methods) {
+    const [name = '', below] = method.split('.');
+    if (below) addCommand(groupOf(name).command(below), method, { io, exit });
+    else if (!methods.some((other) => other.startsWith(`${name}.`)))
+      addCommand(program.command(name), method, { io, exit });
+    else {
+      // Commander would apply the options of a command to its subcommands too, so it becomes their default.
+      const { summary, command: spec } = VIEWS[method];
+      const group = groupOf(name)
+        .summary(summary)
+        .description(`${summary}.`)
+        .usage(`${spec?.usage} [options] | <command>`);
+      const command = group.command('add', { isDefault: true });
+      addCommand(command, method, { io, exit });
+      command.summary(`${summary}; the default`);
+      group.addHelpText('after', () => `\n${command.helpInformation().trimEnd()}`);
+    }
   }
 }
 
 function addCommand<M extends MethodName>(
-  parent: Command,
-  name: string,
+  command: Command,
   method: M,
   { io, exit }: { readonly io: CommandIo; readonly exit: (code: number) => void },
 ): void {
   const { summary, params, command: spec, print } = VIEWS[method];
   if (!spec) return;
   const { properties = {}, required = [] } = jsonSchema(params);
-  const command = parent.command(name).summary(summary).description(`${summary}.`);
+  command.summary(summary).description(`${summary}.`);
   const parameters: string[] = [];
   for (const usage of spec.usage?.split(' ') ?? []) {
     const parameter = usage.slice(1, -1).toLowerCase();
@@ -86,11 +100,15 @@ function addCommand<M extends MethodName>(
     if (spec.follow) return follow(io, { config, dataDir, json, count }, method, call, spec.follow);
     const progress = json ? undefined : spec.progress?.(call);
     if (progress) io.stderr.write(`${progress}\n`);
+    // A daemon of an earlier release may lack the parameter of a switch that was not used.
+    const sent = Object.entries(call).filter(
+      ([key, value]) => value !== true || properties[key]?.default !== true,
+    );
     const result = await ask(
       io,
       { config, dataDir, json },
       method,
-      call,
+      Object.fromEntries(sent) as Call<M>,
       (found) => print?.(found, verbose) ?? jsonText(found),
     );
     const remark = json ? undefined : spec.remark?.(result);

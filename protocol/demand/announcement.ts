@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { idBytes, type Key16, type RegionId } from '../core/ids.ts';
 import { gossipTopic } from '../core/ports/gossip.ts';
+import { streamProtocol } from '../core/ports/streams.ts';
 import { messageCodec } from '../core/wire/codec.ts';
 import { key16, regionId, rows, uint } from '../core/wire/schemas.ts';
 
@@ -45,5 +46,24 @@ export const ANNOUNCEMENT_TOPIC = gossipTopic({
           region: region ?? undefined,
         }),
       ),
+  ),
+});
+
+/** Asks a PoP to drop all announcements of a resource. The reply says whether one of them was its own. */
+export const CANCELLATION_PROTOCOL = streamProtocol({
+  name: 'cancellation',
+  id: '/presage/cancellation/1',
+  concurrency: 4,
+  request: messageCodec(
+    'cancellation',
+    v.strictTuple([key16]),
+    (key: Key16) => [idBytes(key)],
+    ([key]): Key16 => key,
+  ),
+  reply: messageCodec(
+    'cancellation reply',
+    v.strictTuple([v.boolean()]),
+    (wasOwn: boolean) => [wasOwn],
+    ([wasOwn]) => wasOwn,
   ),
 });

@@ -121,7 +121,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
         if (replication === 'held' || ++looks % 20 === 0) attempt += 1;
         else if (!origin.asked.has(path)) await get(0, path);
         else if (holders.length > 0 && replication === 'none')
-          await receiver.call('announce', { url: HOST + path, at: Date.now() });
+          await receiver.call('announce', { url: HOST + path, at: Date.now(), check: false });
         await sleep(1_000);
         const { pops } = await rpc().call('overview', {});
         return pops[1]?.report?.transfers.some(({ sources }) => sources.length > 0) ?? false;
@@ -253,7 +253,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await page.reload();
     await openView(page, '#/pop/pop1');
     await shows('dl', 'Version');
-    expect(await page.getByRole('slider').count()).toBe(4);
+    expect(await page.getByRole('slider').count()).toBe(1);
   });
 
   it('lists only PoPs with problems and the busiest ones in a large cluster', async () => {

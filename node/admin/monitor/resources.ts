@@ -1,3 +1,4 @@
+import type { ListedAnnouncement } from '../../../actors/forecasts/announcer.ts';
 import { findName } from '../../../actors/services/names/name-finder.ts';
 import { learnName } from '../../../actors/supervision/replication.ts';
 import type { Trend, Trending } from '../../../forecasting/signals/trends.ts';
@@ -18,7 +19,7 @@ const SEGMENT = /^(.*\/)[^/?]*\.(?:ts|m4s|m4a|m4v|aac|cmf[av]|vtt)(?:\?|$)/;
 
 /** Returns the announcements of all PoPs, earliest first, in real time. */
 export async function announcements(parts: Pick<MonitorParts, 'actors' | 'demand'>): Promise<Announcement[]> {
-  const all = await parts.actors.announcer.ask<readonly Announcement[]>(
+  const all = await parts.actors.announcer.ask<readonly ListedAnnouncement[]>(
     (reply) => ({ type: 'list', reply }),
     ASK_MS,
   );

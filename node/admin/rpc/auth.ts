@@ -28,6 +28,7 @@ export const READ_METHODS: ReadonlySet<string> = new Set<MethodName | 'rpc.disco
   'accuracy',
   'checks',
   'purges',
+  'announce.list',
   'watched',
   'history',
   'spread',

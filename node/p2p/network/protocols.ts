@@ -16,7 +16,7 @@ import { CLAIM_PROTOCOL } from '../../../protocol/core/legacy/claims.ts';
 import type { GossipTopic } from '../../../protocol/core/ports/gossip.ts';
 import type { StreamProtocol } from '../../../protocol/core/ports/streams.ts';
 import { commonVersion, versionsOf } from '../../../protocol/core/ports/versions.ts';
-import { ANNOUNCEMENT_TOPIC } from '../../../protocol/demand/announcement.ts';
+import { ANNOUNCEMENT_TOPIC, CANCELLATION_PROTOCOL } from '../../../protocol/demand/announcement.ts';
 import { PAST_PROTOCOL } from '../../../protocol/demand/past.ts';
 import { PUBLICATION_PROTOCOL } from '../../../protocol/demand/publication.ts';
 import { SIGNAL_TOPIC } from '../../../protocol/demand/signal.ts';
@@ -51,6 +51,7 @@ export const OWN_FEATURES: readonly string[] = [...CHARTER_FEATURES, RECEIPTS];
 /** Protocols and topics that a PoP offers from its first connection on, before its actors have started. */
 export const PROTOCOLS: readonly StreamProtocol[] = [
   CONSENSUS_PROTOCOL,
+  CANCELLATION_PROTOCOL,
   CATALOGUE_PROTOCOL,
   CENSUS_PROTOCOL,
   CERTIFICATES_PROTOCOL,

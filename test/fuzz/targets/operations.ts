@@ -29,6 +29,7 @@ import { issueDelegation } from '../../../protocol/cluster/membership/delegation
 import { rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
+import { CANCELLATION_PROTOCOL } from '../../../protocol/demand/announcement.ts';
 import { LOCATION_PROTOCOL } from '../../../protocol/placement/location-messages.ts';
 import {
   type PurgeToken,
@@ -206,6 +207,7 @@ export const operationTargets: readonly Target[] = [
   codecTarget('gain-report', GAIN_PROTOCOL.reply, [
     { sites: [[site, { uses: 1, demand: 40.5 }]], days: [{}, { uses: 1 }] },
   ]),
+  codecTarget('cancellation', CANCELLATION_PROTOCOL.request, ['ab'.repeat(16) as Key16]),
   codecTarget('top-request', TOP_PROTOCOL.request, [{ by: 'errors', site, match: '/a', spanMs: 60_000 }]),
   codecTarget('top-report', TOP_PROTOCOL.reply, [
     { rows: [{ site, url: 'h/a', ...emptySums(), errorCause: '500', missCause: null }], totals: emptySums() },

@@ -108,8 +108,11 @@ const COMMANDS: readonly (readonly [
   [
     'announce',
     ['announce', 'http://h/a', '--at', '2026-12-01T20:00:00Z', '--expect', '9'],
-    { url: 'http://h/a', at: Date.UTC(2026, 11, 1, 20), expect: 9 },
+    { url: 'http://h/a', at: Date.UTC(2026, 11, 1, 20), expect: 9, check: true },
   ],
+  ['announce.list', ['announce', 'list'], {}],
+  ['announce.cancel', ['announce', 'cancel', 'h/a'], { url: 'h/a' }],
+  ['gain', ['gain', '--days', '14'], { days: 14, limit: 2_048 }],
   [
     'signal',
     ['signal', 'http://h/a', '--strength', '9', '--region', 'eu'],

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { announce } from '../../../node/admin/rpc/methods/announce.ts';
+import { announce, announceCancel } from '../../../node/admin/rpc/methods/announce.ts';
 import { ingest } from '../../../node/admin/rpc/methods/ingest.ts';
 import { purge } from '../../../node/admin/rpc/methods/purge.ts';
 import { purges } from '../../../node/admin/rpc/methods/purges.ts';
@@ -105,6 +105,10 @@ async function foretell(): Promise<void> {
   publish(pathOf('old'), pathOf('new'));
   const soon = cluster.pop(NEAR).demandNow + 20_000;
   await cluster.finish(announce.call({ url: urlOf(pathOf('announced')), at: soon }, at(NEAR), CALL));
+  await cluster.finish(
+    announce.call({ url: urlOf(pathOf('cancelled')), at: soon + 3_600_000 }, at(NEAR), CALL),
+  );
+  await cluster.finish(announceCancel.call({ url: urlOf(pathOf('cancelled')) }, at(FAR), CALL));
   await cluster.finish(signal.call({ url: urlOf(pathOf('signalled')) }, at(NEAR), CALL));
   const files = ['a', 'b', 'c', 'd'].map((name) => ({ url: urlOf(pathOf(`release/${name}`)) }));
   release = (await cluster.finish(startPreload(cluster.pop(NEAR), files))).id;

@@ -189,7 +189,12 @@ describe('A cluster of three PoPs', () => {
 
   it('mirrors an announced resource to its region before the first request', async () => {
     const path = '/premiere';
-    const announcement = { url: `http://${HOST}${path}`, at: Date.now() + 60_000, region: 'r1' };
+    const announcement = {
+      url: `http://${HOST}${path}`,
+      at: Date.now() + 60_000,
+      region: 'r1',
+      check: false,
+    };
     expect(await cluster.pops[0]!.rpc('announce', announcement)).toMatchObject({ stored: true });
     const source = async (pop: Daemon) =>
       (await pop.rpc<{ replicas: { source: string }[] }>('replicas', { prefix: `${HOST}${path}` }))
@@ -209,7 +214,11 @@ describe('A cluster of three PoPs', () => {
 
   it('sends one origin request for a resource that is announced to all PoPs', async () => {
     const path = '/everywhere';
-    await cluster.pops[0]!.rpc('announce', { url: `http://${HOST}${path}`, at: Date.now() + 60_000 });
+    await cluster.pops[0]!.rpc('announce', {
+      url: `http://${HOST}${path}`,
+      at: Date.now() + 60_000,
+      check: false,
+    });
     const total = async (pop: Daemon) =>
       (await pop.rpc<{ replicas: unknown[] }>('replicas', { prefix: `${HOST}${path}` })).replicas.length;
     await until('all PoPs have it', async () => {

@@ -1,7 +1,7 @@
 import type * as v from 'valibot';
 import { accuracy } from './accuracy.ts';
 import { advise } from './advise.ts';
-import { announce } from './announce.ts';
+import { announce, announceCancel, announceList } from './announce.ts';
 import {
   applyConfirm,
   applyHold,
@@ -83,6 +83,8 @@ export const METHODS = {
   drain,
   undrain,
   announce,
+  'announce.list': announceList,
+  'announce.cancel': announceCancel,
   watched,
   signal,
   ingest,

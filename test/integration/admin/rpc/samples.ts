@@ -412,7 +412,9 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     forecastWeight: 0.08,
     families: [{ index: 'www.example/feed/', files: 12, requested: 9, expectedPerHour: 40, accuracy: 1.2 }],
   },
-  announce: { ...named, at: T, stored: true },
+  announce: { ...named, at: T, stored: true, pops: 3, bytes: 9_000, copyingMs: 4, warnings: [] },
+  'announce.list': { announcements: [{ ...named, at: T, expect: 9, region: null, by: 'fra1', storedAt: 2 }] },
+  'announce.cancel': { ...named, pending: [] },
   signal: { ...named, taken: false, reason: 'repeated' },
   replicas: {
     replicas: [
