@@ -1,10 +1,11 @@
-import * as v from 'valibot';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Database, Table, TableSpec } from '../../protocol/core/ports/database.ts';
 import type { Disk } from '../../protocol/core/ports/disk.ts';
 import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { messageCodec } from '../../protocol/core/wire/codec.ts';
+import { record } from '../../protocol/core/wire/fields.ts';
+import type { Value } from '../../protocol/core/wire/packing.ts';
 import { uint } from '../../protocol/core/wire/schemas.ts';
 import {
   BATCH_BYTES,
@@ -37,20 +38,16 @@ const ISSUER_SERIES_MAX = 256;
 /** Start of the keys in `META` that say whether the release of a member reads batches. */
 const READER = 'purge-archive/';
 
-interface Row {
-  readonly signed: SignedBatch;
+const batchRow = record({
+  signed: signedBatch,
   /** Real Unix ms. */
-  readonly storedAt: number;
-}
+  storedAt: uint(),
+});
+type Row = Value<typeof batchRow>;
 
 export const PURGE_BATCHES: TableSpec<Row> = {
   name: 'purgeBatches',
-  ...messageCodec(
-    'purge batch row',
-    v.strictTuple([signedBatch, uint()]),
-    ({ signed, storedAt }: Row) => [signed, storedAt],
-    ([signed, storedAt]): Row => ({ signed, storedAt }),
-  ),
+  ...messageCodec('purge batch row', batchRow),
 };
 
 const keyOf = (series: SeriesId, number: number): string => `${series}/${String(number).padStart(10, '0')}`;

@@ -2,6 +2,7 @@ import { Packr } from 'msgpackr';
 import * as v from 'valibot';
 import { PresageError } from '../../protocol/core/errors.ts';
 import type { TableName, TableSpec } from '../../protocol/core/ports/database.ts';
+import { packerOf, type Wire } from '../../protocol/core/wire/packing.ts';
 
 /** Records carry their own structure, so that each can be read alone and by a later version. */
 const packr = new Packr({
@@ -37,3 +38,7 @@ export function recordTable<S extends v.GenericSchema>(
     },
   };
 }
+
+/** Like `recordTable`, for a schema that also encodes its values; see `protocol/core/wire/fields.ts`. */
+export const fieldsTable = <T>(name: TableName, schema: Wire<T>): TableSpec<T> =>
+  recordTable(name, schema, packerOf(schema) as (value: T) => unknown);

@@ -22,9 +22,10 @@ import type { Disk } from '../../protocol/core/ports/disk.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 import type { Random } from '../../protocol/core/ports/random.ts';
+import { record } from '../../protocol/core/wire/fields.ts';
 import { regionId } from '../../protocol/core/wire/schemas.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
-import { LISTING, packListing, unpackListing } from '../../protocol/demand/publication.ts';
+import { LISTING } from '../../protocol/demand/publication.ts';
 import type { Estimates, ReplicaUtility } from '../../protocol/placement/replica-utility.ts';
 import type { SitePolicy } from '../../protocol/placement/tracked-resources.ts';
 import { BATCHED_PURGE_BYTES } from '../../protocol/purge/invalidation/generation.ts';
@@ -49,7 +50,7 @@ import { directoryAt, openDirectory } from './disk.ts';
 import { catchUp, takeBack } from './disk-return.ts';
 import { openLevel } from './level.ts';
 import { openDisks, type ReturningDisk, type StoreDisks } from './open-disks.ts';
-import { recordTable } from './record-table.ts';
+import { fieldsTable, recordTable } from './record-table.ts';
 import { SegmentStore } from './segments/store.ts';
 import { readPeriods } from './site-periods.ts';
 
@@ -83,13 +84,9 @@ export const ACCURACY: TableSpec<AccuracyTally> = recordTable(
 export const NEURAL_NETWORK: TableSpec<SavedNetwork> = recordTable('neuralNetwork', SAVED_NETWORK);
 
 /** The files that watched indexes have listed recently. */
-export const NEW_FILES: TableSpec<StoredListing> = recordTable(
+export const NEW_FILES: TableSpec<StoredListing> = fieldsTable(
   'newFiles',
-  v.pipe(
-    v.strictTuple([LISTING, v.boolean()]),
-    v.transform(([listing, isOwn]): StoredListing => ({ listing: unpackListing(listing), isOwn })),
-  ),
-  ({ listing, isOwn }) => [packListing(listing), isOwn],
+  record({ listing: LISTING, isOwn: v.boolean() }),
 );
 
 /** Announcements made at this PoP, with the resource names that peers will request. */

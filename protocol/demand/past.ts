@@ -1,7 +1,7 @@
-import * as v from 'valibot';
 import type { PopId } from '../core/ids.ts';
 import { streamProtocol } from '../core/ports/streams.ts';
 import { messageCodec } from '../core/wire/codec.ts';
+import { NO_FIELDS } from '../core/wire/fields.ts';
 import { type Capacities, fitSummary, SUMMARY_TOPIC, type Summary } from './summary.ts';
 import { DemandWindow, type Observation } from './window.ts';
 
@@ -49,10 +49,5 @@ export const PAST_PROTOCOL = streamProtocol({
   id: '/presage/past/1',
   concurrency: 4,
   request: SUMMARY_TOPIC.message,
-  reply: messageCodec(
-    'past reply',
-    v.strictTuple([]),
-    (_: null) => [],
-    () => null,
-  ),
+  reply: messageCodec('past reply', NO_FIELDS),
 });

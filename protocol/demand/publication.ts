@@ -3,6 +3,8 @@ import { type Key16, key16Of, type ResourceKey } from '../core/ids.ts';
 import { streamProtocol } from '../core/ports/streams.ts';
 import type { Replica } from '../core/replica.ts';
 import { messageCodec } from '../core/wire/codec.ts';
+import { orUndefined, record } from '../core/wire/fields.ts';
+import { branded, converted } from '../core/wire/packing.ts';
 import { rows, text, uint } from '../core/wire/schemas.ts';
 import { STORED_KEY_MAX } from '../sites/key.ts';
 
@@ -45,54 +47,36 @@ export const LISTINGS_MAX = 64;
 /** With other fields, such as Cookie, a peer could choose as whom this PoP requests a file. */
 const SELECTING = ['accept', 'accept-encoding', 'accept-language', 'origin', 'x-forwarded-proto'] as const;
 
-const name = v.pipe(
-  text(STORED_KEY_MAX, 1),
-  v.transform((key) => key as ResourceKey),
-);
+const name = branded<ResourceKey>(text(STORED_KEY_MAX, 1));
 const field = v.strictTuple([
   v.pipe(text(32), v.values(SELECTING)),
   v.pipe(text(1_024), v.regex(/^[ -~]*$/, 'field value')),
 ]);
 
-/** `[index, key, at, size, predecessor | nil, [[name, value]…]]` */
-export const LISTING = v.strictTuple([
-  name,
-  name,
-  uint(),
-  uint(),
-  v.nullable(name),
-  rows(field, SELECTING.length),
-]);
-
-/** Leaves out the hints that `LISTING` would refuse. They come from an index, which may state anything. */
-export const packListing = ({ index, key, at, size, predecessor, fields = [] }: Listing): unknown => [
-  index,
-  key,
-  at,
-  v.is(uint(), size) ? size : 0,
-  v.is(name, predecessor) ? predecessor : null,
-  [...new Map(fields)].filter((one) => v.is(field, one)),
-];
-
-export const unpackListing = ([index, key, at, size, predecessor, fields]: v.InferOutput<
-  typeof LISTING
->): Listing => ({ index, key, at, size, predecessor: predecessor ?? undefined, fields });
+/** Leaves out the hints that a peer would refuse. They come from an index, which may state anything. */
+export const LISTING = converted(
+  record({
+    index: name,
+    key: name,
+    at: uint(),
+    size: uint(),
+    predecessor: orUndefined(name),
+    fields: rows(field, SELECTING.length),
+  }),
+  (listing): Listing => listing,
+  ({ size, predecessor, fields = [], ...listing }) => ({
+    ...listing,
+    size: v.is(uint(), size) ? size : 0,
+    predecessor: v.is(name, predecessor) ? predecessor : undefined,
+    fields: [...new Map(fields)].filter((one) => v.is(field, one)),
+  }),
+);
 
 /** Passes new files to a PoP that their site allows. Gossip would show their names to all PoPs. */
 export const PUBLICATION_PROTOCOL = streamProtocol({
   name: 'publication',
   id: '/presage/publication/1',
   concurrency: 2,
-  request: messageCodec(
-    'publication',
-    rows(LISTING, LISTINGS_MAX),
-    (listings: readonly Listing[]) => listings.map(packListing),
-    (listings) => listings.map(unpackListing),
-  ),
-  reply: messageCodec(
-    'accepted listings',
-    uint(LISTINGS_MAX),
-    (accepted: number) => accepted,
-    (accepted) => accepted,
-  ),
+  request: messageCodec('publication', rows(LISTING, LISTINGS_MAX)),
+  reply: messageCodec('accepted listings', uint(LISTINGS_MAX)),
 });

@@ -1,12 +1,14 @@
 import * as v from 'valibot';
 import { isInFuture, LEAD_MAX_MS } from '../core/clock-steps.ts';
 import { type ErrorCode, PresageError } from '../core/errors.ts';
-import { idBytes, type Key16, type PopId, type RegionId, type SiteId } from '../core/ids.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../core/ids.ts';
 import { countBits } from '../core/math/integers.ts';
 import { gossipTopic } from '../core/ports/gossip.ts';
-import { encode, messageCodec } from '../core/wire/codec.ts';
+import { messageCodec } from '../core/wire/codec.ts';
+import { record } from '../core/wire/fields.ts';
 import { within } from '../core/wire/limits.ts';
-import { key16, popId, regionId, rows, text, uint } from '../core/wire/schemas.ts';
+import { converted, type Value } from '../core/wire/packing.ts';
+import { indexIn, key16, popId, regionId, rows, text, uint } from '../core/wire/schemas.ts';
 
 // Demand summaries. To forecast and replicate, each PoP needs to know what clients request elsewhere, but access logs
 // are too large and too revealing to exchange. So each PoP counts its requests for one epoch (`window.ts`), and gossips
@@ -27,16 +29,19 @@ import { key16, popId, regionId, rows, text, uint } from '../core/wire/schemas.t
 export const POP_STATES = ['up', 'drain', 'sick'] as const;
 export type PopState = (typeof POP_STATES)[number];
 
-/** The capacities that a PoP reports. */
-export interface Capacities {
-  readonly storageBudgetMiB: number;
-  readonly storageFreeMiB: number;
+const UINT32 = 0xffffffff;
+
+const capacities = record({
+  storageBudgetMiB: uint(UINT32),
+  storageFreeMiB: uint(UINT32),
   /** Bandwidth for replication, KiB per second of real time. */
-  readonly fillKiBps: number;
+  fillKiBps: uint(UINT32),
   /** 0 idle … 15 saturated. */
-  readonly load: number;
-  readonly state: PopState;
-}
+  load: uint(15),
+  state: indexIn(POP_STATES),
+});
+/** The capacities that a PoP reports. */
+export type Capacities = Value<typeof capacities>;
 
 /** The capacities on which all PoPs agree. Free space changes too often for that. */
 export type AgreedCapacities = Omit<Capacities, 'storageFreeMiB'>;
@@ -236,15 +241,6 @@ const RATE_SUMS_MAX = 32;
 const REGIONS_MAX = 1024;
 const SITES_MAX = 1024;
 
-const UINT32 = 0xffffffff;
-const capacity = v.strictTuple([
-  uint(UINT32),
-  uint(UINT32),
-  uint(UINT32),
-  uint(15),
-  uint(POP_STATES.length - 1),
-]);
-
 /** `[key16, site, size, kind, group, low, high, [region, count, KiB, …]]`, indices into the lists of the message. */
 const resource = v.strictTuple([
   key16,
@@ -257,26 +253,23 @@ const resource = v.strictTuple([
   rows(uint(), 3 * REGIONS_MAX),
 ]);
 
-/**
- * `[1, pop, sequence, from, to, requests, bytes, capacity, tail, regions, sites, resources, companions, sums]`,
- * where co-requests are flat triples `leader, follower, count`.
- */
-const schema = v.strictTuple([
-  v.literal(1),
-  popId,
-  uint(),
-  uint(),
-  uint(),
-  uint(UINT32),
-  uint(),
-  capacity,
-  v.strictTuple([uint(UINT32), uint()]),
-  rows(regionId, REGIONS_MAX),
-  rows(text(64, 1), SITES_MAX),
-  rows(resource, RESOURCES_MAX),
-  rows(uint(UINT32), 3 * CO_REQUESTED_MAX),
-  rows(uint(), RATE_SUMS_MAX),
-]);
+const summaryRow = record({
+  format: v.literal(1),
+  pop: popId,
+  sequence: uint(),
+  from: uint(),
+  to: uint(),
+  requests: uint(UINT32),
+  bytes: uint(),
+  capacities,
+  tail: record({ requests: uint(UINT32), bytes: uint() }),
+  regions: rows(regionId, REGIONS_MAX),
+  sites: rows(text(64, 1), SITES_MAX),
+  resources: rows(resource, RESOURCES_MAX),
+  /** Flat triples `leader, follower, count`. */
+  coRequested: rows(uint(UINT32), 3 * CO_REQUESTED_MAX),
+  rateSums: rows(uint(), RATE_SUMS_MAX),
+});
 
 /** Maximum size of a summary in a cluster of `pops`, bytes: 64 KiB, or less above 128 PoPs. */
 export function summaryBytesMax(pops: number): number {
@@ -302,7 +295,7 @@ function cut(summary: Summary, keep: number, pairs: number): Summary {
   };
 }
 
-function pack(summary: Summary): unknown[] {
+function pack(summary: Summary): Value<typeof summaryRow> {
   const regionAt = new Map<RegionId, number>();
   const siteAt = new Map<SiteId, number>();
   const indexOf = <K>(index: Map<K, number>, key: K): number => {
@@ -310,36 +303,28 @@ function pack(summary: Summary): unknown[] {
     index.set(key, at);
     return at;
   };
-  const resources = summary.resources.map((r) => [
-    idBytes(r.key16),
-    indexOf(siteAt, r.site),
-    r.size,
-    r.kind,
-    r.group,
-    ...r.clients,
-    r.regions.flatMap(({ region, count, bytes }) => [
-      indexOf(regionAt, region),
-      count,
-      Math.ceil(bytes / 1024),
-    ]),
-  ]);
-  const { capacities: c, tail } = summary;
-  return [
-    1,
-    summary.pop,
-    summary.sequence,
-    summary.from,
-    summary.to,
-    summary.requests,
-    summary.bytes,
-    [c.storageBudgetMiB, c.storageFreeMiB, c.fillKiBps, c.load, POP_STATES.indexOf(c.state)],
-    [tail.requests, tail.bytes],
-    [...regionAt.keys()],
-    [...siteAt.keys()],
+  const resources = summary.resources.map(
+    (r): Value<typeof resource> => [
+      r.key16,
+      indexOf(siteAt, r.site),
+      r.size,
+      r.kind,
+      r.group,
+      ...r.clients,
+      r.regions.flatMap(({ region, count, bytes }) => [
+        indexOf(regionAt, region),
+        count,
+        Math.ceil(bytes / 1024),
+      ]),
+    ],
+  );
+  return {
+    ...summary,
+    regions: [...regionAt.keys()],
+    sites: [...siteAt.keys()],
     resources,
-    summary.coRequested.flat(),
-    summary.rateSums,
-  ];
+    coRequested: summary.coRequested.flat(),
+  };
 }
 
 /**
@@ -353,7 +338,7 @@ export function fitSummary(summary: Summary, pops: number): Summary {
   let pairs = Math.min(summary.coRequested.length, CO_REQUESTED_MAX);
   for (;;) {
     const fitting = cut(summary, keep, pairs);
-    const { length } = encode(pack(fitting));
+    const { length } = SUMMARY_TOPIC.message.encode(fitting);
     if (length <= limit || keep === 0) return fitting;
     if (pairs * 28 > limit) pairs = Math.floor(limit / 28);
     else keep = Math.min(keep - 1, Math.floor((keep * limit) / length));
@@ -361,8 +346,8 @@ export function fitSummary(summary: Summary, pops: number): Summary {
 }
 
 /** Checks the shape of a summary. `validateSummary` checks its content. */
-function unpack(fields: v.InferOutput<typeof schema>): Summary {
-  const [, pop, sequence, from, to, requests, total, c, tail, regions, sites, list, flat, rateSums] = fields;
+function unpack(row: Value<typeof summaryRow>): Summary {
+  const { regions, sites, resources: list, coRequested: flat, ...summary } = row;
   const malformed = (what: string) => new PresageError('WIRE_SCHEMA', `summary: ${what}`);
   const seen = new Set<string>();
   const resources = list.map(([key, siteAt, size, kind, group, low, high, cells]): SummaryResource => {
@@ -381,25 +366,7 @@ function unpack(fields: v.InferOutput<typeof schema>): Summary {
   if (coRequested.some(([leader, follower]) => Math.max(leader, follower) >= resources.length)) {
     throw malformed('companion');
   }
-  return {
-    pop,
-    sequence,
-    from,
-    to,
-    requests,
-    bytes: total,
-    tail: { requests: tail[0], bytes: tail[1] },
-    capacities: {
-      storageBudgetMiB: c[0],
-      storageFreeMiB: c[1],
-      fillKiBps: c[2],
-      load: c[3],
-      state: POP_STATES[c[4]] ?? 'sick',
-    },
-    rateSums,
-    resources,
-    coRequested,
-  };
+  return { ...summary, resources, coRequested };
 }
 
 /** Splits a list whose length is a multiple of three. */
@@ -417,5 +384,5 @@ export const SUMMARY_TOPIC = gossipTopic({
   name: 'summary',
   id: 'summary/1',
   flood: false,
-  message: messageCodec('summary', within(SUMMARY_BYTES, schema), pack, unpack),
+  message: messageCodec('summary', within(SUMMARY_BYTES, converted(summaryRow, unpack, pack))),
 });

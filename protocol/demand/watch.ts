@@ -3,39 +3,10 @@ import { isInFuture } from '../core/clock-steps.ts';
 import type { ResourceKey } from '../core/ids.ts';
 import { streamProtocol } from '../core/ports/streams.ts';
 import { messageCodec } from '../core/wire/codec.ts';
+import { optional, record } from '../core/wire/fields.ts';
+import { branded, type Value } from '../core/wire/packing.ts';
 import { bytes, rows, text, uint } from '../core/wire/schemas.ts';
 import { STORED_KEY_MAX } from '../sites/key.ts';
-
-/** An index that the cluster watches. Times are real Unix ms, and 0 for never. */
-export interface Watch {
-  readonly key: ResourceKey;
-  /** The scheme of its last client. Responses vary by it, so background requests must use it too. */
-  readonly isHttps: boolean;
-  /** When a client last requested it, or any URL of its host if `watch` spells out its path. */
-  readonly usedAt: number;
-  /** When a client last uploaded a version. */
-  readonly uploadedAt: number;
-  /** The folders of apt's package lists that clients have used, such as `main/binary-amd64/`. Sorted. */
-  readonly lists: readonly string[];
-}
-
-/** What was last read from a watched index, or from one that it names. The next version is compared with it. */
-export interface IndexVersion {
-  /** Empty for the watched index itself, and otherwise the name that all versions of the inner index share. */
-  readonly inner: string;
-  /** Real Unix ms. It rises with each version of the watched index and of those that it names. */
-  readonly readAt: number;
-  /** The validators of the response. They are empty if a 304 would hide a change of an inner index. */
-  readonly etag: string;
-  readonly lastModified: string;
-  /**
-   * The hash or the time by which the outer index tells whether this one has changed, if it states one. For the watched
-   * index itself, the hash of `Watch.lists`.
-   */
-  readonly revision: string;
-  /** The files, as `Names` packs them. */
-  readonly names: Uint8Array;
-}
 
 /** Maximum size of `IndexVersion.names` in a message or record, bytes. Debian's 63,000 packages need about a third. */
 export const NAMES_BYTES_MAX = 3 * 1024 * 1024;
@@ -44,47 +15,8 @@ export const LIST_LENGTH_MAX = 128;
 /** Maximum length of a validator, characters. */
 export const VALIDATOR_MAX = 256;
 
-const key = v.pipe(
-  text(STORED_KEY_MAX, 1),
-  v.transform((name) => name as ResourceKey),
-);
+const key = branded<ResourceKey>(text(STORED_KEY_MAX, 1));
 const validator = v.pipe(text(VALIDATOR_MAX), v.regex(/^[ -~]*$/, 'field value'));
-
-export const WATCH = v.pipe(
-  v.strictTuple([key, v.boolean(), uint(), uint(), rows(text(LIST_LENGTH_MAX), LISTS_MAX)]),
-  v.transform(
-    ([key, isHttps, usedAt, uploadedAt, lists]): Watch => ({ key, isHttps, usedAt, uploadedAt, lists }),
-  ),
-);
-export const packWatch = ({ key, isHttps, usedAt, uploadedAt, lists }: Watch) => [
-  key,
-  isHttps,
-  usedAt,
-  uploadedAt,
-  lists,
-];
-
-export const INDEX_VERSION = v.pipe(
-  v.strictTuple([text(STORED_KEY_MAX), uint(), validator, validator, text(128), bytes(NAMES_BYTES_MAX)]),
-  v.transform(
-    ([inner, readAt, etag, lastModified, revision, names]): IndexVersion => ({
-      inner,
-      readAt,
-      etag,
-      lastModified,
-      revision,
-      names,
-    }),
-  ),
-);
-export const packVersion = ({ inner, readAt, etag, lastModified, revision, names }: IndexVersion) => [
-  inner,
-  readAt,
-  etag,
-  lastModified,
-  revision,
-  names,
-];
 
 /** Combines what two PoPs know about an index, in any order. */
 export const mergeWatches = (a: Watch, b: Watch): Watch => ({
@@ -93,12 +25,46 @@ export const mergeWatches = (a: Watch, b: Watch): Watch => ({
   lists: [...new Set([...a.lists, ...b.lists])].sort().slice(0, LISTS_MAX),
 });
 
-export interface Handover {
-  readonly watch: Watch;
+export const WATCH = record({
+  key,
+  /** The scheme of its last client. Responses vary by it, so background requests must use it too. */
+  isHttps: v.boolean(),
+  /** When a client last requested it, or any URL of its host if `watch` spells out its path. */
+  usedAt: uint(),
+  /** When a client last uploaded a version. */
+  uploadedAt: uint(),
+  /** The folders of apt's package lists that clients have used, such as `main/binary-amd64/`. Sorted. */
+  lists: rows(text(LIST_LENGTH_MAX), LISTS_MAX),
+});
+/** An index that the cluster watches. Times are real Unix ms, and 0 for never. */
+export type Watch = Value<typeof WATCH>;
+
+export const INDEX_VERSION = record({
+  /** Empty for the watched index itself, and otherwise the name that all versions of the inner index share. */
+  inner: text(STORED_KEY_MAX),
+  /** Real Unix ms. It rises with each version of the watched index and of those that it names. */
+  readAt: uint(),
+  /** The validators of the response. They are empty if a 304 would hide a change of an inner index. */
+  etag: validator,
+  lastModified: validator,
+  /**
+   * The hash or the time by which the outer index tells whether this one has changed, if it states one. For the watched
+   * index itself, the hash of `Watch.lists`.
+   */
+  revision: text(128),
+  /** The files, as `Names` packs them. */
+  names: bytes(NAMES_BYTES_MAX),
+});
+/** What was last read from a watched index, or from one that it names. The next version is compared with it. */
+export type IndexVersion = Value<typeof INDEX_VERSION>;
+
+const handover = record({
+  watch: WATCH,
   /** `readAt` of the caller's version, or 0. */
-  readonly readAt: number;
-  readonly version?: IndexVersion | undefined;
-}
+  readAt: uint(),
+  version: optional(INDEX_VERSION),
+});
+export type Handover = Value<typeof handover>;
 
 /**
  * Tells the home PoP of an index, or a substitute, about it. The reply is `readAt` of the version that this PoP has, or 0.
@@ -108,22 +74,8 @@ export const WATCH_PROTOCOL = streamProtocol({
   name: 'watch',
   id: '/presage/watch/1',
   concurrency: 4,
-  request: messageCodec(
-    'watched index',
-    v.strictTuple([WATCH, uint(), v.nullable(INDEX_VERSION)]),
-    ({ watch, readAt, version }: Handover) => [
-      packWatch(watch),
-      readAt,
-      version ? packVersion(version) : null,
-    ],
-    ([watch, readAt, version]): Handover => ({ watch, readAt, version: version ?? undefined }),
-  ),
-  reply: messageCodec(
-    'version of a watched index',
-    uint(),
-    (readAt: number) => readAt,
-    (readAt) => readAt,
-  ),
+  request: messageCodec('watched index', handover),
+  reply: messageCodec('version of a watched index', uint()),
 });
 
 /** Replaces the times of a wrong clock, which would hide all later uses and uploads. Such an upload counts as long ago. */

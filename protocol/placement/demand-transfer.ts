@@ -1,9 +1,10 @@
 import * as v from 'valibot';
 import { SITES_MAX } from '../cluster/charter/features.ts';
-import { idBytes, type Key16, type SiteId } from '../core/ids.ts';
 import { streamProtocol } from '../core/ports/streams.ts';
 import { messageCodec } from '../core/wire/codec.ts';
+import { NO_FIELDS, record } from '../core/wire/fields.ts';
 import { within } from '../core/wire/limits.ts';
+import { converted, fitted, type Value } from '../core/wire/packing.ts';
 import { key16, rows, siteId, uint } from '../core/wire/schemas.ts';
 import { SPEEDS } from './decaying-counts.ts';
 import { RATES } from './rate-weights.ts';
@@ -15,71 +16,57 @@ const MILLI = 1_000;
 const COUNT_MAX = 1e15;
 const SILENCE_MAX_S = 0xffff_ffff;
 
-/** The requests for a resource in the whole cluster, as one PoP has counted them. */
-export interface CountedDemand {
-  readonly key16: Key16;
-  readonly size: number;
-  /** Time since the last request, s. */
-  readonly silence: number;
-  /** The `DecayingCounts` at that request. */
-  readonly counts: readonly number[];
-}
-
-/** What a PoP has learned about demand. */
-export interface LearnedDemand {
-  /** See `RateWeights`. With the initial weights, a PoP without requests of its own would expect far too few. */
-  readonly weights: readonly number[];
-  readonly resources: readonly CountedDemand[];
-}
-
 const thousandths = (value: number): number => Math.min(COUNT_MAX, Math.round(MILLI * value));
 const decimals = (length: number) =>
   v.pipe(
-    rows(uint(COUNT_MAX), length),
+    rows(
+      converted(uint(COUNT_MAX), (value) => value / MILLI, thousandths),
+      length,
+    ),
     v.length(length),
-    v.transform((values) => values.map((value) => value / MILLI)),
   );
+const size = fitted(uint(), Math.ceil);
+
+const countedDemand = record({
+  key16,
+  size,
+  /** Time since the last request, s. */
+  silence: fitted(uint(SILENCE_MAX_S), (seconds) => Math.min(SILENCE_MAX_S, Math.round(seconds))),
+  /** The `DecayingCounts` at that request. */
+  counts: decimals(SPEEDS),
+});
+/** The requests for a resource in the whole cluster, as one PoP has counted them. */
+export type CountedDemand = Value<typeof countedDemand>;
+
+const learnedDemand = record({
+  /** See `RateWeights`. With the initial weights, a PoP without requests of its own would expect far too few. */
+  weights: decimals(RATES),
+  resources: rows(countedDemand, TRANSFERRED_MAX),
+});
+/** What a PoP has learned about demand. */
+export type LearnedDemand = Value<typeof learnedDemand>;
 
 /** Asks a peer for the resources that the cluster requests most. Like a summary, the reply names no URL. */
 export const DEMAND_PROTOCOL = streamProtocol({
   name: 'demand',
   id: '/presage/demand/1',
   concurrency: 1,
-  request: messageCodec(
-    'demand request',
-    v.strictTuple([]),
-    (_: null) => [],
-    () => null,
-  ),
-  reply: messageCodec(
-    'demand reply',
-    v.strictTuple([
-      decimals(RATES),
-      rows(v.strictTuple([key16, uint(), uint(SILENCE_MAX_S), decimals(SPEEDS)]), TRANSFERRED_MAX),
-    ]),
-    ({ weights, resources }: LearnedDemand) => [
-      weights.map(thousandths),
-      resources.map((one) => [
-        idBytes(one.key16),
-        Math.ceil(one.size),
-        Math.min(SILENCE_MAX_S, Math.round(one.silence)),
-        one.counts.map(thousandths),
-      ]),
-    ],
-    ([weights, listed]): LearnedDemand => ({
-      weights,
-      resources: listed.map(([key, size, silence, counts]) => ({ key16: key, size, silence, counts })),
-    }),
-  ),
+  request: messageCodec('demand request', NO_FIELDS),
+  reply: messageCodec('demand reply', learnedDemand),
 });
 
+const servedResource = record({
+  key16,
+  site: siteId,
+  size,
+  rate: converted(
+    uint(COUNT_MAX),
+    (daily) => daily / MILLI / DAY_S,
+    (rate) => thousandths(DAY_S * rate),
+  ),
+});
 /** A stored resource, with the requests per second that its PoP expects. */
-export interface ServedResource {
-  readonly key16: Key16;
-  readonly site: SiteId;
-  readonly size: number;
-  readonly rate: number;
-}
+export type ServedResource = Value<typeof servedResource>;
 
 const DAY_S = 86_400;
 
@@ -88,20 +75,8 @@ export const HANDOVER_PROTOCOL = streamProtocol({
   name: 'handover',
   id: '/presage/handover/1',
   concurrency: 1,
-  request: messageCodec(
-    'handover request',
-    rows(siteId, SITES_MAX),
-    (sites: readonly SiteId[]) => [...sites],
-    (sites) => sites,
-  ),
-  reply: messageCodec(
-    'handover reply',
-    within(4 << 20, rows(v.strictTuple([key16, siteId, uint(), uint(COUNT_MAX)]), TRANSFERRED_MAX)),
-    (served: readonly ServedResource[]) =>
-      served.map((one) => [idBytes(one.key16), one.site, Math.ceil(one.size), thousandths(DAY_S * one.rate)]),
-    (served) =>
-      served.map(([key, site, size, daily]) => ({ key16: key, site, size, rate: daily / MILLI / DAY_S })),
-  ),
+  request: messageCodec('handover request', rows(siteId, SITES_MAX)),
+  reply: messageCodec('handover reply', within(4 << 20, rows(servedResource, TRANSFERRED_MAX))),
 });
 
 /**

@@ -1,6 +1,6 @@
-import * as v from 'valibot';
 import { streamProtocol } from '../core/ports/streams.ts';
 import { messageCodec } from '../core/wire/codec.ts';
+import { orUndefined } from '../core/wire/fields.ts';
 import { text } from '../core/wire/schemas.ts';
 
 /** Maximum length of packed request headers, characters. */
@@ -13,16 +13,6 @@ export const CLIENT_HEADERS_PROTOCOL = streamProtocol({
   name: 'client-headers',
   id: '/presage/client-headers/1',
   concurrency: 8,
-  request: messageCodec(
-    'client headers request',
-    text(300, 1),
-    (host: string) => host,
-    (host) => host,
-  ),
-  reply: messageCodec(
-    'client headers',
-    v.nullable(packedHeaders),
-    (packed: string | undefined) => packed ?? null,
-    (packed) => packed ?? undefined,
-  ),
+  request: messageCodec('client headers request', text(300, 1)),
+  reply: messageCodec('client headers', orUndefined(packedHeaders)),
 });

@@ -1,5 +1,4 @@
 import * as v from 'valibot';
-import { idBytes, type Key16 } from '../core/ids.ts';
 import { streamProtocol } from '../core/ports/streams.ts';
 import { messageCodec } from '../core/wire/codec.ts';
 import { key16 } from '../core/wire/schemas.ts';
@@ -12,16 +11,6 @@ export const REMOVAL_PROTOCOL = streamProtocol({
   name: 'removal',
   id: '/presage/removal/1',
   concurrency: 64,
-  request: messageCodec(
-    'removal',
-    key16,
-    (file: Key16) => idBytes(file),
-    (file) => file,
-  ),
-  reply: messageCodec(
-    'removal reply',
-    v.boolean(),
-    (isKept: boolean) => isKept,
-    (isKept) => isKept,
-  ),
+  request: messageCodec('removal', key16),
+  reply: messageCodec('removal reply', v.boolean()),
 });

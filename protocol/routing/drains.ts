@@ -3,7 +3,9 @@ import { isAbsurdVersion, isInFuture } from '../core/clock-steps.ts';
 import { PresageError } from '../core/errors.ts';
 import type { PopId } from '../core/ids.ts';
 import { messageCodec } from '../core/wire/codec.ts';
-import { popId, text, uint } from '../core/wire/schemas.ts';
+import { record } from '../core/wire/fields.ts';
+import type { Value } from '../core/wire/packing.ts';
+import { indexIn, popId, text, uint } from '../core/wire/schemas.ts';
 import type { Notice, NoticeKind } from '../purge/notices/notice.ts';
 
 /** TTL of a PoP's address records, seconds. It determines how soon clients follow a routing change. */
@@ -18,48 +20,23 @@ const MAX_OF_ISSUER = 1_024;
 /** DNS avoids PoPs that an operator has `drained`, and those that are `stopping` after a signal. */
 const STATES = ['serving', 'drained', 'stopping'] as const;
 
-/** The start or the end of a PoP's time without new clients. */
-export interface Drain {
-  readonly pop: PopId;
+const drain = record({
+  pop: popId,
   /** Orders the notices about one PoP: Unix ms, or one more than the previous version if that is higher. */
-  readonly version: number;
-  readonly state: (typeof STATES)[number];
+  version: uint(),
+  state: indexIn(STATES),
   /** Unix ms. */
-  readonly since: number;
+  since: uint(),
   /** When the PoP returns by itself, Unix ms. */
-  readonly until: number | null;
-  readonly reason: string;
-}
+  until: v.nullable(uint()),
+  reason: text(MAX_REASON_LENGTH),
+});
+/** The start or the end of a PoP's time without new clients. */
+export type Drain = Value<typeof drain>;
 
 export type DrainNotice = Notice<Drain>;
 
-const DRAIN = messageCodec(
-  'drain',
-  v.strictTuple([
-    popId,
-    uint(),
-    uint(STATES.length - 1),
-    uint(),
-    v.nullable(uint()),
-    text(MAX_REASON_LENGTH),
-  ]),
-  ({ pop, version, state, since, until, reason }: Drain) => [
-    pop,
-    version,
-    STATES.indexOf(state),
-    since,
-    until,
-    reason,
-  ],
-  ([pop, version, state, since, until, reason]): Drain => ({
-    pop,
-    version,
-    state: STATES[state] ?? 'serving',
-    since,
-    until,
-    reason,
-  }),
-);
+const DRAIN = messageCodec('drain', drain);
 
 /** The last notice of each issuer about each PoP. Of those about one PoP, the highest version counts. */
 export class DrainNotices implements NoticeKind<Drain> {

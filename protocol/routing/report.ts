@@ -4,7 +4,9 @@ import type { Position } from '../cluster/charter/positions.ts';
 import type { PopId, SiteId } from '../core/ids.ts';
 import { gossipTopic } from '../core/ports/gossip.ts';
 import { messageCodec } from '../core/wire/codec.ts';
-import { popId, regionId, rows, siteId, text, uint } from '../core/wire/schemas.ts';
+import { merged, orUndefined, record } from '../core/wire/fields.ts';
+import { converted, fitted, same } from '../core/wire/packing.ts';
+import { firstRows, popId, regionId, rows, siteId, text, uint } from '../core/wire/schemas.ts';
 import { condensedFlows, type Flow, type TrafficRate } from '../demand/flows.ts';
 
 /** Maximum length of most lists of a report, and of its flows. */
@@ -52,22 +54,20 @@ export interface RoutingReport extends LoadReport {
 }
 
 /** Rates travel as whole numbers per minute, and degrees as hundredths above −180. */
-const rate = v.pipe(
+const rate = converted(
   uint(60 * UNLIMITED),
-  v.transform((perMinute) => perMinute / 60),
+  (perMinute) => perMinute / 60,
+  (value) => Math.ceil(60 * Math.min(UNLIMITED, value)),
 );
-const packRate = ({ requests, bytes }: TrafficRate) =>
-  [requests, bytes].map((value) => Math.ceil(60 * Math.min(UNLIMITED, value)));
-const degrees = v.pipe(
+const degrees = converted(
   uint(36_000),
-  v.transform((hundredths) => (hundredths - 18_000) / 100),
+  (hundredths) => (hundredths - 18_000) / 100,
+  (value) => Math.round(100 * value) + 18_000,
 );
-const flowRow = v.pipe(
-  v.strictTuple([siteId, regionId, rate, rate]),
-  v.transform(([site, region, requests, bytes]): Flow => ({ site, region, requests, bytes })),
-);
-const packFlows = (flows: readonly Flow[], max: number) =>
-  condensedFlows(flows, max).map((flow) => [flow.site, flow.region, ...packRate(flow)]);
+const flow = record({ site: siteId, region: regionId, requests: rate, bytes: rate });
+const flows = (max: number) => fitted(rows(flow, max), (list) => condensedFlows(list, max));
+/** A capacity of 0 counts as 1. */
+const capacity = converted(rate, (value) => value || 1, same);
 const address = text(45);
 const port = uint(65_535);
 
@@ -76,47 +76,26 @@ type Lengths = Readonly<Record<'flows' | 'listeners' | 'results', number>>;
 const LENGTHS_1: Lengths = { flows: REPORTED_MAX, listeners: 8, results: REPORTED_MAX };
 const LENGTHS: Lengths = { flows: FLOWS_MAX, listeners: 64, results: SITES_MAX };
 
-const fieldsOf = (max: Lengths) =>
-  v.strictTuple([
-    uint(),
-    rows(flowRow, max.flows),
-    rows(flowRow, REPORTED_MAX),
-    v.strictTuple([rate, rate]),
-    v.boolean(),
-    v.nullable(v.strictTuple([degrees, degrees])),
-    rows(v.strictTuple([address, port, v.boolean()]), max.listeners),
-    rows(address, max.listeners),
-    rows(v.strictTuple([popId, address, v.boolean()]), max.results),
-    rows(v.strictTuple([siteId, v.boolean()]), max.results),
-    rows(popId, REPORTED_MAX),
-    rows(popId, REPORTED_MAX),
-  ]);
-
-const pack = (report: RoutingReport, max: Lengths): unknown[] => [
-  report.at,
-  packFlows(report.flows, max.flows),
-  packFlows(report.announced, REPORTED_MAX),
-  packRate(report.capacity),
-  report.isSaturated,
-  report.position?.map((value) => Math.round(100 * value) + 18_000) ?? null,
-  ...[report.listeners, report.nameServers].map((list) => list.slice(0, max.listeners)),
-  ...[report.probed, report.origins].map((list) => list.slice(0, max.results)),
-  ...[report.leaving, report.warmFor].map((list) => list.slice(0, REPORTED_MAX)),
-];
-
-function unpack(fields: v.InferOutput<ReturnType<typeof fieldsOf>>): RoutingReport {
-  const [at, flows, announced, [requests, bytes], isSaturated, position, ...lists] = fields;
-  const [listeners, nameServers, probed, origins, leaving, warmFor] = lists;
-  const load = { flows, capacity: { requests: requests || 1, bytes: bytes || 1 }, isSaturated };
-  const place = { position: position ?? undefined, listeners, nameServers };
-  return { at, ...load, ...place, announced, probed, origins, leaving, warmFor };
-}
+const fieldsOf = (max: Lengths) => ({
+  at: uint(),
+  flows: flows(max.flows),
+  announced: flows(REPORTED_MAX),
+  capacity: record({ requests: capacity, bytes: capacity }),
+  isSaturated: v.boolean(),
+  position: orUndefined(v.strictTuple([degrees, degrees])),
+  listeners: firstRows(v.strictTuple([address, port, v.boolean()]), max.listeners),
+  nameServers: firstRows(address, max.listeners),
+  probed: firstRows(v.strictTuple([popId, address, v.boolean()]), max.results),
+  origins: firstRows(v.strictTuple([siteId, v.boolean()]), max.results),
+  leaving: firstRows(popId, REPORTED_MAX),
+  warmFor: firstRows(popId, REPORTED_MAX),
+});
 
 const ROUTING_TOPIC_1 = gossipTopic<RoutingReport>({
   name: 'routing',
   id: 'routing/1',
   flood: false,
-  message: messageCodec('routing report', fieldsOf(LENGTHS_1), (report) => pack(report, LENGTHS_1), unpack),
+  message: messageCodec('routing report', record(fieldsOf(LENGTHS_1))),
 });
 
 export const ROUTING_TOPIC = gossipTopic<RoutingReport>({
@@ -125,24 +104,21 @@ export const ROUTING_TOPIC = gossipTopic<RoutingReport>({
   isForNeighbors: true,
   message: messageCodec(
     'routing report',
-    v.strictTuple([
-      fieldsOf(LENGTHS),
-      rows(v.strictTuple([popId, address, port]), REPORTED_MAX),
-      rows(address, LENGTHS.listeners),
-      rows(v.strictTuple([siteId, v.boolean()]), SITES_MAX),
-    ]),
-    (report: RoutingReport) => [
-      pack(report, LENGTHS),
-      report.closed?.slice(0, REPORTED_MAX) ?? [],
-      report.unproven ?? [],
-      report.overflow ?? [],
-    ],
-    ([fields, closed, unproven, overflow]): RoutingReport => ({
-      ...unpack(fields),
-      closed,
-      unproven,
-      overflow,
-    }),
+    converted(
+      record({
+        first: merged(fieldsOf(LENGTHS)),
+        closed: firstRows(v.strictTuple([popId, address, port]), REPORTED_MAX),
+        unproven: rows(address, LENGTHS.listeners),
+        overflow: rows(v.strictTuple([siteId, v.boolean()]), SITES_MAX),
+      }),
+      (report): RoutingReport => report,
+      ({ closed = [], unproven = [], overflow = [], ...report }) => ({
+        ...report,
+        closed,
+        unproven,
+        overflow,
+      }),
+    ),
   ),
   older: [ROUTING_TOPIC_1],
 });

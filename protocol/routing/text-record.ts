@@ -1,20 +1,11 @@
 import * as v from 'valibot';
 import { PresageError } from '../core/errors.ts';
-import { decode, encode, type MessageSpec } from '../core/wire/codec.ts';
+import { messageCodec } from '../core/wire/codec.ts';
+import { record } from '../core/wire/fields.ts';
+import { within } from '../core/wire/limits.ts';
+import type { Value } from '../core/wire/packing.ts';
 import { text, uint } from '../core/wire/schemas.ts';
 import type { Notice, NoticeKind } from '../purge/notices/notice.ts';
-
-/**
- * A short-lived TXT record of the cluster, such as an ACME client sets for DNS-01 (RFC 8555 §8.4). If it is set again,
- * the latest expiry counts. It cannot be deleted earlier.
- */
-export interface TextRecord {
-  /** In lower case, without the final dot. */
-  readonly name: string;
-  readonly value: string;
-  /** Unix ms. */
-  readonly expiresAt: number;
-}
 
 export type TextRecordNotice = Notice<TextRecord>;
 
@@ -36,36 +27,29 @@ const MAX_OF_NAME = 16;
 
 const NAME = /^([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?\.)*[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
 
-/** `[name, value, expiresAt]` */
-const RECORD = {
-  name: 'text record',
-  maxBytes: 800,
-  depth: 1,
-  elements: 4,
-  schema: v.strictTuple([
-    v.pipe(text(NAME_CHARACTERS, 1), v.regex(NAME, 'domain name')),
-    v.pipe(
-      text(TEXT_VALUE_BYTES),
-      v.check((value) => Buffer.byteLength(value) <= TEXT_VALUE_BYTES, 'value too long'),
-    ),
-    uint(),
-  ]),
-} satisfies MessageSpec<v.GenericSchema>;
+const recordRow = record({
+  /** In lower case, without the final dot. */
+  name: v.pipe(text(NAME_CHARACTERS, 1), v.regex(NAME, 'domain name')),
+  value: v.pipe(
+    text(TEXT_VALUE_BYTES),
+    v.check((value) => Buffer.byteLength(value) <= TEXT_VALUE_BYTES, 'value too long'),
+  ),
+  /** Unix ms. */
+  expiresAt: uint(),
+});
+/**
+ * A short-lived TXT record of the cluster, such as an ACME client sets for DNS-01 (RFC 8555 §8.4). If it is set again,
+ * the latest expiry counts. It cannot be deleted earlier.
+ */
+export type TextRecord = Value<typeof recordRow>;
 
-const encodeTextRecord = ({ name, value, expiresAt }: TextRecord): Uint8Array =>
-  encode([name, value, expiresAt]);
-
-/** Throws `WIRE_*`. */
-function decodeTextRecord(data: Uint8Array): TextRecord {
-  const [name, value, expiresAt] = decode(data, RECORD);
-  return { name, value, expiresAt };
-}
+const RECORD = messageCodec('text record', within(800, recordRow));
 
 /** Validates a record that an operator sets. Throws `RPC_PARAMS`. */
 export function textRecord({ name, value, expiresAt }: TextRecord): TextRecord {
-  const record = { name: name.toLowerCase().replace(/\.$/, ''), value, expiresAt };
+  const normalized = { name: name.toLowerCase().replace(/\.$/, ''), value, expiresAt };
   try {
-    return decodeTextRecord(encodeTextRecord(record));
+    return RECORD.decode(RECORD.encode(normalized));
   } catch (error) {
     throw new PresageError('RPC_PARAMS', `dns set ${name}: ${(error as Error).message}`, {}, error);
   }
@@ -85,8 +69,8 @@ type Listener = (record: TextRecord) => unknown;
 export class TextRecords implements NoticeKind<TextRecord> {
   readonly name = 'text';
   readonly outlivesCertificate = false;
-  readonly encode = encodeTextRecord;
-  readonly decode = decodeTextRecord;
+  readonly encode = RECORD.encode;
+  readonly decode = RECORD.decode;
   readonly #notices = new Map<string, TextRecordNotice>();
   readonly #listeners = new Set<Listener>();
   /** Notices whose records the listeners do not serve yet, by id. */

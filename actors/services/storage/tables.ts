@@ -13,15 +13,12 @@ import { type Entry, type EntryBlob, MAX_RECORD_BYTES } from '../../../protocol/
 import type { Provenance, Replica } from '../../../protocol/core/replica.ts';
 import { decode, decodeOwn, encode } from '../../../protocol/core/wire/codec.ts';
 import { replicaFields, replicaStatus, replicaTags } from '../../../protocol/core/wire/http-metadata.ts';
+import { pack } from '../../../protocol/core/wire/packing.ts';
 import { blobHash, bytes, key16, popId, rows, text, uint } from '../../../protocol/core/wire/schemas.ts';
 import type { CatalogueWrite } from '../../../protocol/replication/catalogue/change.ts';
 import type { Version } from '../../../protocol/replication/catalogue/versions.ts';
 import { packedHeaders } from '../../../protocol/replication/client-headers.ts';
-import {
-  packSignature,
-  SOURCES_MAX,
-  signatureSchema,
-} from '../../../protocol/replication/provenance/signature.ts';
+import { SOURCES_MAX, signatureSchema } from '../../../protocol/replication/provenance/signature.ts';
 import { CONFIG_HASH_LENGTH } from '../../../protocol/sites/effective-rules.ts';
 
 const MAX_FENCE = 4_096;
@@ -93,7 +90,7 @@ const unpackStamp = ([time, counter, pop]: readonly [number, number, PopId]) => 
 const packProvenance = ({ sources, witnesses, acceptedAt, signature }: Provenance) => [
   ...[sources, witnesses].map((pops) => pops.map(({ pop, name }) => [pop, name])),
   acceptedAt,
-  signature ? packSignature(signature) : null,
+  signature ? pack(signatureSchema, signature) : null,
 ];
 
 /** The record of a replica, without its body. */

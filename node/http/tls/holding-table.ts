@@ -1,17 +1,12 @@
 import { hkdfSync, type KeyObject } from 'node:crypto';
-import * as v from 'valibot';
 import { FORMER_MAX, type Holding } from '../../../actors/services/certificates/holdings.ts';
-import type { OpenOrder } from '../../../protocol/certificates/certificate.ts';
-import {
-  certificateRow,
-  faultCode,
-  KEY_MAX,
-  packCertificate,
-} from '../../../protocol/certificates/messages.ts';
+import { certificateRow, faultCode, KEY_MAX } from '../../../protocol/certificates/messages.ts';
 import { DETAIL_MAX } from '../../../protocol/certificates/schedule.ts';
 import { directoryUrl, nameList } from '../../../protocol/cluster/charter/acme.ts';
 import type { TableSpec } from '../../../protocol/core/ports/database.ts';
 import { messageCodec } from '../../../protocol/core/wire/codec.ts';
+import { orUndefined, record } from '../../../protocol/core/wire/fields.ts';
+import { converted, oneOf, same } from '../../../protocol/core/wire/packing.ts';
 import { rows, text, uint } from '../../../protocol/core/wire/schemas.ts';
 import { ChunkCipher, SALT_BYTES } from '../../storage/blobs/cipher.ts';
 
@@ -20,42 +15,31 @@ export const ORDER_URL_MAX = 2048;
 const CSR_MAX = 40 * 1024;
 
 /** All that format 1 had, and all that a record without an open order has. */
-const SETTLED = [
-  v.nullable(certificateRow),
-  rows(certificateRow, FORMER_MAX),
-  v.nullable(v.strictTuple([text(64), uint(), uint(), faultCode, text(DETAIL_MAX)])),
-] as const;
-const OPEN = v.pipe(
-  v.strictTuple([directoryUrl, nameList, uint(), text(ORDER_URL_MAX), text(KEY_MAX), text(CSR_MAX)]),
-  v.transform(
-    ([directory, names, orderedAt, url, key, csr]): OpenOrder => ({
-      directory,
-      names,
-      orderedAt,
-      url,
-      key,
-      csr,
-    }),
+const SETTLED = {
+  current: orUndefined(certificateRow),
+  former: rows(certificateRow, FORMER_MAX),
+  failure: orUndefined(
+    record({ subject: text(64), count: uint(), retryAt: uint(), code: faultCode, detail: text(DETAIL_MAX) }),
   ),
-);
+};
+const open = record({
+  directory: directoryUrl,
+  names: nameList,
+  orderedAt: uint(),
+  url: text(ORDER_URL_MAX),
+  key: text(KEY_MAX),
+  csr: text(CSR_MAX),
+});
 
 const HOLDING = messageCodec(
   'stored certificates',
-  v.union([v.strictTuple(SETTLED), v.strictTuple([...SETTLED, OPEN])]),
-  ({ current, former, failure, open }: Holding) => [
-    current ? packCertificate(current) : null,
-    former.map(packCertificate),
-    failure ? [failure.subject, failure.count, failure.retryAt, failure.code, failure.detail] : null,
-    ...(open ? [[open.directory, open.names, open.orderedAt, open.url, open.key, open.csr]] : []),
-  ],
-  ([current, former, failure, open]): Holding => ({
-    current: current ?? undefined,
-    former,
-    failure: failure
-      ? { subject: failure[0], count: failure[1], retryAt: failure[2], code: failure[3], detail: failure[4] }
-      : undefined,
-    open,
-  }),
+  converted(
+    oneOf([record(SETTLED), record({ ...SETTLED, open })], (holding) =>
+      'open' in holding && holding.open ? 1 : 0,
+    ),
+    (holding): Holding => ({ open: undefined, ...holding }),
+    same,
+  ),
 );
 
 /** Derives 32 secret bytes for one purpose from the key of this PoP. */

@@ -1,5 +1,4 @@
 import { hash, type KeyObject } from 'node:crypto';
-import * as v from 'valibot';
 import {
   type Certificate,
   CLOCK_TOLERANCE_MS,
@@ -21,6 +20,7 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import { streamProtocol } from '../../../protocol/core/ports/streams.ts';
 import { messageCodec } from '../../../protocol/core/wire/codec.ts';
+import { orUndefined, record } from '../../../protocol/core/wire/fields.ts';
 import { within } from '../../../protocol/core/wire/limits.ts';
 import { bytes, rows } from '../../../protocol/core/wire/schemas.ts';
 
@@ -37,16 +37,16 @@ export interface PeerExchange {
   readonly revocations: Uint8Array | undefined;
 }
 
-/** `[records, revocations | nil]` */
 const exchangeOf = (name: string, records: number) =>
   messageCodec(
     name,
     within(
       REPLY_BYTES,
-      v.strictTuple([rows(bytes(PEER_RECORD_BYTES), records), v.nullable(bytes(REVOCATION_BYTES))]),
+      record({
+        records: rows(bytes(PEER_RECORD_BYTES), records),
+        revocations: orUndefined(bytes(REVOCATION_BYTES)),
+      }),
     ),
-    (exchange: PeerExchange) => [exchange.records, exchange.revocations ?? null],
-    ([list, revocations]) => ({ records: list, revocations: revocations ?? undefined }),
   );
 
 /** Exchanges signed peer records. The request has the caller's record, the reply all that the peer knows. */

@@ -1,12 +1,13 @@
-import * as v from 'valibot';
 import { CHARTER_BYTES } from '../../cluster/charter/document.ts';
 import { FEATURE_NAME_MAX, FEATURES_MAX } from '../../cluster/charter/features.ts';
 import { CERTIFICATE_BYTES, popName } from '../../cluster/membership/certificate.ts';
-import { type Genesis, genesisBytes, genesisSchema } from '../../cluster/membership/genesis.ts';
+import { genesisSchema } from '../../cluster/membership/genesis.ts';
 import { MEMBERS_BYTES } from '../../cluster/membership/members.ts';
 import { REVOCATION_BYTES } from '../../cluster/membership/revocation.ts';
 import { type Codec, messageCodec, opaque } from '../../core/wire/codec.ts';
+import { optional, orUndefined, record } from '../../core/wire/fields.ts';
 import { within } from '../../core/wire/limits.ts';
+import { oneOf, type Value, type Wire } from '../../core/wire/packing.ts';
 import { bytes, rows, text } from '../../core/wire/schemas.ts';
 
 /** Maximum size of the request or the reply of any call, bytes. */
@@ -29,43 +30,41 @@ export const operatorCall = <Request, Reply>(
 /** An empty request or reply. */
 export const NOTHING: Codec<void> = { maxBytes: 0, encode: () => new Uint8Array(), decode: () => undefined };
 
-/** What one PoP knows of another, or of itself. */
-export interface SurveyedPop {
-  /** Its signed certificate, which may have expired. */
-  readonly signed: Uint8Array;
-  /** Multiaddrs without the peer id. */
-  readonly addresses: readonly string[];
-  readonly release: string;
-  /** The features of charters that it can read, if they are known. */
-  readonly features: readonly string[] | undefined;
-}
-
-export interface Survey {
-  /** The PoP that replies comes first. */
-  readonly pops: readonly SurveyedPop[];
-  /** The list with the highest version, and those that it does not cover. */
-  readonly revocations: Uint8Array | undefined;
-  readonly forks?: readonly Uint8Array[];
-  /** The newest list of members. */
-  readonly members?: Uint8Array | undefined;
-}
-
 export const SURVEYED_POPS = 1024;
 export const SURVEYED_ADDRESSES = 8;
 
-const surveyed = v.strictTuple([
-  bytes(CERTIFICATE_BYTES),
-  rows(text(128), SURVEYED_ADDRESSES),
-  text(48),
-  v.nullable(rows(text(FEATURE_NAME_MAX), FEATURES_MAX)),
-]);
+const surveyedPop = record({
+  /** Its signed certificate, which may have expired. */
+  signed: bytes(CERTIFICATE_BYTES),
+  /** Multiaddrs without the peer id. */
+  addresses: rows(text(128), SURVEYED_ADDRESSES),
+  release: text(48),
+  /** The features of charters that it can read, if they are known. */
+  features: orUndefined(rows(text(FEATURE_NAME_MAX), FEATURES_MAX)),
+});
+/** What one PoP knows of another, or of itself. */
+export type SurveyedPop = Value<typeof surveyedPop>;
 
 const FORKS_MAX = 64;
-const surveyFields = [
-  rows(surveyed, SURVEYED_POPS),
-  v.nullable(bytes(REVOCATION_BYTES)),
-  v.nullable(bytes(MEMBERS_BYTES)),
-] as const;
+const surveyFields = {
+  /** The PoP that replies comes first. */
+  pops: rows(surveyedPop, SURVEYED_POPS),
+  /** The list with the highest version. */
+  revocations: orUndefined(bytes(REVOCATION_BYTES)),
+  /** The newest list of members. */
+  members: optional(bytes(MEMBERS_BYTES)),
+};
+const withoutForks = record(surveyFields);
+
+export interface Survey extends Value<typeof withoutForks> {
+  /** The lists of revocations that `revocations` does not cover. */
+  readonly forks?: readonly Uint8Array[];
+}
+
+const survey: Wire<Survey> = oneOf(
+  [withoutForks, record({ ...surveyFields, forks: rows(bytes(REVOCATION_BYTES), FORKS_MAX) })],
+  ({ forks = [] }: Survey) => (forks.length > 0 ? 1 : 0),
+);
 
 export const revocationsIn = ({ revocations, forks = [] }: Survey): Uint8Array[] =>
   revocations ? [revocations, ...forks] : [];
@@ -84,33 +83,7 @@ export const SURVEY_CALL = operatorCall({
   name: 'survey',
   role: 'charter',
   request: NOTHING,
-  reply: messageCodec(
-    'survey',
-    within(
-      PAYLOAD_BYTES,
-      v.union([
-        v.strictTuple(surveyFields),
-        v.strictTuple([...surveyFields, rows(bytes(REVOCATION_BYTES), FORKS_MAX)]),
-      ]),
-    ),
-    ({ pops, revocations, members, forks = [] }: Survey) => [
-      pops.map(({ signed, addresses, release, features }) => [signed, addresses, release, features ?? null]),
-      revocations ?? null,
-      members ?? null,
-      ...(forks.length > 0 ? [forks] : []),
-    ],
-    ([pops, revocations, members, forks]): Survey => ({
-      pops: pops.map(([signed, addresses, release, features]) => ({
-        signed,
-        addresses,
-        release,
-        features: features ?? undefined,
-      })),
-      revocations: revocations ?? undefined,
-      members: members ?? undefined,
-      ...(forks && { forks }),
-    }),
-  ),
+  reply: messageCodec('survey', within(PAYLOAD_BYTES, survey)),
 });
 
 /** Lists the PoPs of the cluster. Every connection of the operator starts with it. */
@@ -124,22 +97,18 @@ export const REVOKE_CALL = operatorCall({
   reply: NOTHING,
 });
 
-export interface MembersReport {
+const membersReport = record({
   /** Id of the generation in which the PoP has seen its last decision. */
-  readonly decided: Genesis;
+  decided: genesisSchema,
   /** Names of the PoPs for whose upgrade its newest list waits. */
-  readonly lacking: readonly string[];
-}
+  lacking: rows(popName, SURVEYED_POPS),
+});
+export type MembersReport = Value<typeof membersReport>;
 
 /** Delivers a signed list of members. */
 export const MEMBERS_CALL = operatorCall({
   name: 'members',
   role: 'operator',
   request: opaque(MEMBERS_BYTES),
-  reply: messageCodec(
-    'report on the members',
-    v.strictTuple([genesisSchema, rows(popName, SURVEYED_POPS)]),
-    ({ decided, lacking }: MembersReport) => [genesisBytes(decided), lacking],
-    ([decided, lacking]): MembersReport => ({ decided, lacking }),
-  ),
+  reply: messageCodec('report on the members', membersReport),
 });

@@ -9,6 +9,7 @@ import { coded, isErrorCode, PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
 import { streamProtocol } from '../../core/ports/streams.ts';
 import { messageCodec, opaque } from '../../core/wire/codec.ts';
+import { converted } from '../../core/wire/packing.ts';
 import { bytes, popId, text, uint } from '../../core/wire/schemas.ts';
 import { PAYLOAD_BYTES } from './calls.ts';
 import type { Caller } from './handler.ts';
@@ -56,26 +57,25 @@ export const signOrder = (order: Order, genesis: Genesis, key: KeyObject): Uint8
 /** The reply to an order, or the error of the PoP. */
 export const OUTCOME = messageCodec(
   'outcome of an order',
-  v.union([v.strictTuple([bytes(PAYLOAD_BYTES)]), v.strictTuple([text(64), text(MESSAGE_LENGTH)])]),
-  (outcome: Uint8Array | PresageError) =>
-    outcome instanceof PresageError ? [outcome.code, outcome.message.slice(0, MESSAGE_LENGTH)] : [outcome],
-  (row): Uint8Array | PresageError =>
-    row.length === 1 ? row[0] : new PresageError(isErrorCode(row[0]) ? row[0] : 'PEER_REFUSED', row[1]),
+  converted(
+    v.union([v.strictTuple([bytes(PAYLOAD_BYTES)]), v.strictTuple([text(64), text(MESSAGE_LENGTH)])]),
+    (row): Uint8Array | PresageError =>
+      row.length === 1 ? row[0] : new PresageError(isErrorCode(row[0]) ? row[0] : 'PEER_REFUSED', row[1]),
+    (outcome) =>
+      outcome instanceof PresageError
+        ? ([outcome.code, outcome.message.slice(0, MESSAGE_LENGTH)] as const)
+        : ([outcome] as const),
+  ),
 );
 
 export const failureOf = (error: unknown): Uint8Array => OUTCOME.encode(coded(error));
 
-/** Passes an order on to a PoP that the operator cannot dial. The reply is an `OUTCOME`. */
+/** Passes an order on to a PoP that the operator cannot dial. The request is `[credential, order]`, and the reply an `OUTCOME`. */
 export const FORWARD_PROTOCOL = streamProtocol({
   name: 'orders',
   id: '/presage/orders/1',
   concurrency: 4,
-  request: messageCodec(
-    'forwarded order',
-    v.strictTuple([bytes(DELEGATION_BYTES), bytes(ORDER_BYTES)]),
-    (pair: readonly [credential: Uint8Array, order: Uint8Array]) => pair,
-    (pair): readonly [credential: Uint8Array, order: Uint8Array] => pair,
-  ),
+  request: messageCodec('forwarded order', v.strictTuple([bytes(DELEGATION_BYTES), bytes(ORDER_BYTES)])),
   reply: opaque(OUTCOME.maxBytes),
 });
 

@@ -1,6 +1,7 @@
-import * as v from 'valibot';
 import { PresageError } from '../../core/errors.ts';
 import { messageCodec } from '../../core/wire/codec.ts';
+import { optional, record } from '../../core/wire/fields.ts';
+import { converted, same } from '../../core/wire/packing.ts';
 import { rows, text } from '../../core/wire/schemas.ts';
 import type { Acme, Charter, Site } from './charter.ts';
 
@@ -16,9 +17,11 @@ export const nameList = rows(text(253, 1), NAMES_MAX);
 
 export const ACME = messageCodec(
   'acme',
-  v.strictTuple([directoryUrl, v.nullable(text(254, 1))]),
-  ({ directory, contact }: Acme) => [directory, contact ?? null],
-  ([directory, contact]): Acme => ({ directory, ...(contact !== null && { contact }) }),
+  converted(
+    record({ directory: directoryUrl, contact: optional(text(254, 1)) }),
+    ({ directory, contact }): Acme => ({ directory, ...(contact && { contact }) }),
+    same,
+  ),
 );
 
 /** Returns the names in the automatic certificate of a site, sorted. */

@@ -1,6 +1,8 @@
 import * as v from 'valibot';
 import { streamProtocol } from '../../core/ports/streams.ts';
 import { messageCodec } from '../../core/wire/codec.ts';
+import { boxed, orUndefined, variants } from '../../core/wire/fields.ts';
+import { fitted, type Value } from '../../core/wire/packing.ts';
 import { bytes, sha256, uint } from '../../core/wire/schemas.ts';
 import { FOUNDERS_BYTES } from '../membership/founders.ts';
 import { REVOCATION_BYTES } from '../membership/revocation.ts';
@@ -9,41 +11,15 @@ import { SMALL_CHARTER_BYTES } from './size.ts';
 /** A larger charter travels only when PoPs compare their standing. */
 const REPLY_BYTES = Math.max(SMALL_CHARTER_BYTES, FOUNDERS_BYTES, REVOCATION_BYTES);
 
-/** A document that the operator signed. */
-export type WantedDocument =
-  /** The charter whose document has this SHA-256, 64 hex digits. */
-  | { readonly kind: 'charter'; readonly hash: string }
-  | { readonly kind: 'founders' }
+const wantedDocument = variants('kind', {
+  /** The charter whose document has this SHA-256. */
+  charter: { code: v.literal(1), hash: sha256 },
+  founders: { code: v.literal(2) },
   /** The list of revocations of this version, or a newer one. */
-  | { readonly kind: 'revocations'; readonly version: number };
-
-function packRequest(wanted: WantedDocument): unknown[] {
-  switch (wanted.kind) {
-    case 'charter':
-      return [1, Buffer.from(wanted.hash, 'hex')];
-    case 'founders':
-      return [2];
-    case 'revocations':
-      return [3, wanted.version];
-  }
-}
-
-const requestSchema = v.union([
-  v.strictTuple([v.literal(1), sha256]),
-  v.strictTuple([v.literal(2)]),
-  v.strictTuple([v.literal(3), uint()]),
-]);
-
-function unpackRequest(row: v.InferOutput<typeof requestSchema>): WantedDocument {
-  switch (row[0]) {
-    case 1:
-      return { kind: 'charter', hash: row[1] };
-    case 2:
-      return { kind: 'founders' };
-    case 3:
-      return { kind: 'revocations', version: row[1] };
-  }
-}
+  revocations: { code: v.literal(3), version: uint() },
+});
+/** A document that the operator signed. */
+export type WantedDocument = Value<typeof wantedDocument>;
 
 /**
  * Requests a signed document from a peer. The reply is undefined if the peer does not have it. The caller must verify
@@ -53,11 +29,13 @@ export const DOCUMENT_PROTOCOL = streamProtocol({
   name: 'charter',
   id: '/presage/charter/1',
   concurrency: 4,
-  request: messageCodec('request for a document', requestSchema, packRequest, unpackRequest),
+  request: messageCodec('request for a document', wantedDocument),
   reply: messageCodec(
     'document',
-    v.strictTuple([v.nullable(bytes(REPLY_BYTES, 1))]),
-    (document: Uint8Array | undefined) => [document && document.length <= REPLY_BYTES ? document : null],
-    ([document]): Uint8Array | undefined => document ?? undefined,
+    boxed(
+      fitted(orUndefined(bytes(REPLY_BYTES, 1)), (signed) =>
+        signed && signed.length <= REPLY_BYTES ? signed : undefined,
+      ),
+    ),
   ),
 });

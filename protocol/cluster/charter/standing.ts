@@ -1,8 +1,9 @@
-import * as v from 'valibot';
 import { streamProtocol } from '../../core/ports/streams.ts';
 import { messageCodec, opaque } from '../../core/wire/codec.ts';
+import { optional, record } from '../../core/wire/fields.ts';
+import { converted } from '../../core/wire/packing.ts';
 import { bytes, sha256, uint } from '../../core/wire/schemas.ts';
-import { genesisBytes, genesisSchema } from '../membership/genesis.ts';
+import { genesisSchema } from '../membership/genesis.ts';
 import { type Generation, MEMBERS_BYTES } from '../membership/members.ts';
 import { CHARTER_BYTES } from './document.ts';
 import type { CharterTerms } from './terms.ts';
@@ -30,29 +31,23 @@ export interface StandingMessage {
 
 export const isEmpty = (enclosed: Enclosures): boolean => Object.values(enclosed).every((one) => !one);
 
-/** `[version, hash, seen, [generation, at, id], charter | nil, members | nil]` */
 const codec = messageCodec(
   'standing',
-  v.strictTuple([
-    uint(),
-    sha256,
-    uint(),
-    v.strictTuple([uint(), uint(), genesisSchema]),
-    v.nullable(bytes(CHARTER_BYTES, 1)),
-    v.nullable(bytes(MEMBERS_BYTES, 1)),
-  ]),
-  ({ standing: { charter, charterSeen, generation }, enclosed }: StandingMessage) => [
-    charter.version,
-    Buffer.from(charter.hash, 'hex'),
-    charterSeen,
-    [generation.number, generation.at, genesisBytes(generation.id)],
-    enclosed.charter ?? null,
-    enclosed.members ?? null,
-  ],
-  ([version, hash, charterSeen, [number, at, id], charter, members]): StandingMessage => ({
-    standing: { charter: { version, hash }, charterSeen, generation: { number, at, id } },
-    enclosed: { charter: charter ?? undefined, members: members ?? undefined },
-  }),
+  converted(
+    record({
+      version: uint(),
+      hash: sha256,
+      charterSeen: uint(),
+      generation: record({ number: uint(), at: uint(), id: genesisSchema }),
+      charter: optional(bytes(CHARTER_BYTES, 1)),
+      members: optional(bytes(MEMBERS_BYTES, 1)),
+    }),
+    ({ version, hash, charterSeen, generation, ...enclosed }): StandingMessage => ({
+      standing: { charter: { version, hash }, charterSeen, generation },
+      enclosed,
+    }),
+    ({ standing: { charter, ...standing }, enclosed }) => ({ ...charter, ...standing, ...enclosed }),
+  ),
 );
 
 /**

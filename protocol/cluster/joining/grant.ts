@@ -10,6 +10,8 @@ import {
 import * as v from 'valibot';
 import { coded } from '../../core/errors.ts';
 import { messageCodec } from '../../core/wire/codec.ts';
+import { orUndefined, record } from '../../core/wire/fields.ts';
+import type { Value } from '../../core/wire/packing.ts';
 import { bytes } from '../../core/wire/schemas.ts';
 import { CHARTER_BYTES } from '../charter/document.ts';
 import { CERTIFICATE_BYTES } from '../membership/certificate.ts';
@@ -18,34 +20,20 @@ import { FOUNDERS_BYTES } from '../membership/founders.ts';
 import { REVOCATION_BYTES } from '../membership/revocation.ts';
 import type { Invitation, Token } from './invitation.ts';
 
+const grantRow = record({
+  certificate: bytes(CERTIFICATE_BYTES),
+  charter: bytes(CHARTER_BYTES),
+  founders: bytes(FOUNDERS_BYTES),
+  revocations: orUndefined(bytes(REVOCATION_BYTES)),
+});
 /**
  * The operator's response to a request: the signed documents of a PoP. It is encrypted for that PoP (X25519, HKDF,
  * AES-GCM), because the charter contains secrets. It is signed as a whole, so that no relay can substitute an older
  * charter or omit the revocations.
  */
-export interface Grant {
-  readonly certificate: Uint8Array;
-  readonly charter: Uint8Array;
-  readonly founders: Uint8Array;
-  readonly revocations: Uint8Array | undefined;
-}
+export type Grant = Value<typeof grantRow>;
 
-export const DOCUMENTS = messageCodec(
-  'grant',
-  v.strictTuple([
-    bytes(CERTIFICATE_BYTES),
-    bytes(CHARTER_BYTES),
-    bytes(FOUNDERS_BYTES),
-    v.nullable(bytes(REVOCATION_BYTES)),
-  ]),
-  (grant: Grant) => [grant.certificate, grant.charter, grant.founders, grant.revocations ?? null],
-  ([certificate, charter, founders, list]): Grant => ({
-    certificate,
-    charter,
-    founders,
-    revocations: list ?? undefined,
-  }),
-);
+export const DOCUMENTS = messageCodec('grant', grantRow);
 export const GRANT_BYTES = DOCUMENTS.maxBytes + 256;
 
 /** `[sender's public key, ciphertext, authentication tag]` */

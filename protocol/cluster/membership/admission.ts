@@ -1,9 +1,10 @@
 import * as v from 'valibot';
 import { type ErrorCode, PresageError } from '../../core/errors.ts';
 import { decode, encode } from '../../core/wire/codec.ts';
+import { pack } from '../../core/wire/packing.ts';
 import { bytes, text } from '../../core/wire/schemas.ts';
 import { CERTIFICATE_BYTES, type Certificate } from './certificate.ts';
-import { PROFILE_BYTES, PROFILE_NAMES, type Profile, packProfile, profileSchema } from './profile.ts';
+import { PROFILE_BYTES, PROFILE_NAMES, type Profile, profileSchema } from './profile.ts';
 
 /**
  * The protocol by which two PoPs authenticate each other. The dialer sends CERT, the listener CERT, then each sends OK
@@ -60,7 +61,7 @@ export function admission(
 ): PeerAdmission {
   let state: 'certificate' | 'ok' | 'done' = 'certificate';
   const hello = encode([CERT, certificate]);
-  const ok = encode(profile ? [OK, packProfile(profile)] : [OK]);
+  const ok = encode(profile ? [OK, pack(profileSchema, profile)] : [OK]);
   return {
     start: () => ({ send: role === 'dialler' ? [hello] : [] }),
     receive(bytesOfFrame) {

@@ -1,7 +1,8 @@
 import { createHash } from 'node:crypto';
 import * as v from 'valibot';
 import { decode, encode } from '../../core/wire/codec.ts';
-import { bytes, text, uint } from '../../core/wire/schemas.ts';
+import { branded } from '../../core/wire/packing.ts';
+import { bytes, sha256, text, uint } from '../../core/wire/schemas.ts';
 
 declare const brand: unique symbol;
 /** SHA-256 of a cluster's identity, 64 lower-case hex digits. */
@@ -44,8 +45,5 @@ export function decodeCluster(encoded: Uint8Array): Cluster {
 }
 
 /** A genesis on the wire: 32 bytes. */
-export const genesisSchema = v.pipe(
-  bytes(32, 32),
-  v.transform((b): Genesis => Buffer.from(b).toString('hex') as Genesis),
-);
+export const genesisSchema = branded<Genesis>(sha256);
 export const genesisBytes = (genesis: Genesis): Uint8Array => new Uint8Array(Buffer.from(genesis, 'hex'));

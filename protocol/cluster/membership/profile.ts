@@ -1,16 +1,8 @@
 import * as v from 'valibot';
+import { record } from '../../core/wire/fields.ts';
 import { within } from '../../core/wire/limits.ts';
+import type { Value } from '../../core/wire/packing.ts';
 import { rows, text } from '../../core/wire/schemas.ts';
-
-/** What the release of a PoP can do. PoPs exchange it at admission. */
-export interface Profile {
-  /** Version of Presage, for display. Decisions depend only on the lists. */
-  readonly release: string;
-  /** Ids of all versions of the stream protocols and gossip topics that it speaks. */
-  readonly protocols: readonly string[];
-  /** Features of the charter that it can read. */
-  readonly features: readonly string[];
-}
 
 /** Maximum size of an encoded profile, and the length of each list. */
 export const PROFILE_BYTES = 8192;
@@ -18,13 +10,15 @@ export const PROFILE_NAMES = 256;
 
 const name = v.pipe(text(64, 1), v.regex(/^[\w./+-]+$/, 'name'));
 
-export const profileSchema = v.pipe(
-  within(PROFILE_BYTES, v.strictTuple([name, rows(name, PROFILE_NAMES), rows(name, PROFILE_NAMES)])),
-  v.transform(([release, protocols, features]): Profile => ({ release, protocols, features })),
-);
+const profile = record({
+  /** Version of Presage, for display. Decisions depend only on the lists. */
+  release: name,
+  /** Ids of all versions of the stream protocols and gossip topics that it speaks. */
+  protocols: rows(name, PROFILE_NAMES),
+  /** Features of the charter that it can read. */
+  features: rows(name, PROFILE_NAMES),
+});
+/** What the release of a PoP can do. PoPs exchange it at admission. */
+export type Profile = Value<typeof profile>;
 
-export const packProfile = ({ release, protocols, features }: Profile): unknown[] => [
-  release,
-  protocols,
-  features,
-];
+export const profileSchema = within(PROFILE_BYTES, profile);

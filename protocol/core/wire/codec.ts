@@ -2,6 +2,7 @@ import { Packr } from 'msgpackr';
 import * as v from 'valibot';
 import { PresageError } from '../errors.ts';
 import { limitsOf } from './limits.ts';
+import { packerOf, type Value } from './packing.ts';
 import { prescan } from './prescan.ts';
 
 /** The schema and limits of one kind of message. */
@@ -76,22 +77,15 @@ interface MessageCodec<S extends v.GenericSchema, T> extends Codec<T> {
   readonly schema: S;
 }
 
-/**
- * A codec for values of type `T`, encoded as arrays. The limits on size, depth and elements are derived from the
- * schema. `unpack` may throw `WIRE_SCHEMA`.
- */
-export function messageCodec<S extends v.GenericSchema, T>(
-  name: string,
-  schema: S,
-  pack: (value: T) => unknown,
-  unpack: (fields: v.InferOutput<S>) => T,
-): MessageCodec<S, T> {
+/** A codec whose type, encoding and limits all follow from the schema; see `fields.ts`. */
+export function messageCodec<S extends v.GenericSchema>(name: string, schema: S): MessageCodec<S, Value<S>> {
   const spec = messageSpec(name, schema);
+  const pack = packerOf(schema);
   return {
     schema,
     maxBytes: spec.maxBytes,
     encode: (value) => encode(pack(value)),
-    decode: (bytes) => unpack(decode(bytes, spec)),
+    decode: (bytes) => decode(bytes, spec) as Value<S>,
   };
 }
 

@@ -3,7 +3,9 @@ import { PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
 import { streamProtocol } from '../../core/ports/streams.ts';
 import { messageCodec } from '../../core/wire/codec.ts';
-import { bytes, popId, rows, text, uint } from '../../core/wire/schemas.ts';
+import { orUndefined, record } from '../../core/wire/fields.ts';
+import { converted, type Value } from '../../core/wire/packing.ts';
+import { bytes, hex, mapOf, popId, rows, text, uint } from '../../core/wire/schemas.ts';
 import { SIGNATURE_BYTES, type Sign, type Verify } from '../notices/notice.ts';
 import { type IssuedPurge, PURGE_KINDS, targetOf } from './purge.ts';
 
@@ -105,30 +107,21 @@ const uint32 = uint(2 ** 32 - 1);
 
 export const PURGE_BATCH = messageCodec(
   'purge batch',
-  v.strictTuple([
-    popId,
-    uint32,
-    uint32,
-    v.nullable(rows(bytes(8, 8), BATCH_SITES)),
-    uint(),
-    bytes(BATCH_BYTES),
-  ]),
-  ({ issuer, nonce, number, sites, lastSeq, purges }: PurgeBatch) => [
-    issuer,
-    nonce,
-    number,
-    sites?.map((site) => Buffer.from(site, 'hex')) ?? null,
-    lastSeq,
-    packPurges(purges),
-  ],
-  ([issuer, nonce, number, sites, lastSeq, purges]): PurgeBatch => ({
-    issuer,
-    nonce,
-    number,
-    sites: sites?.map((site) => Buffer.from(site).toString('hex')),
-    lastSeq,
-    purges: unpackPurges(Buffer.from(purges), issuer, lastSeq),
-  }),
+  converted(
+    record({
+      issuer: popId,
+      nonce: uint32,
+      number: uint32,
+      sites: orUndefined(rows(hex(bytes(8, 8)), BATCH_SITES)),
+      lastSeq: uint(),
+      purges: bytes(BATCH_BYTES),
+    }),
+    (batch): PurgeBatch => ({
+      ...batch,
+      purges: unpackPurges(Buffer.from(batch.purges), batch.issuer, batch.lastSeq),
+    }),
+    (batch) => ({ ...batch, purges: packPurges(batch.purges) }),
+  ),
 );
 
 export function signBatch(batch: PurgeBatch, sign: Sign): SignedBatch {
@@ -149,41 +142,25 @@ export const signedBatch = v.strictTuple([
   bytes(SIGNATURE_BYTES, SIGNATURE_BYTES),
 ]);
 const seriesId = v.pipe(text(63), v.regex(/^\w{52}\.\d+$/, 'series of purges'));
-const progressRows = rows(v.strictTuple([seriesId, uint32]), SERIES_MAX);
+const progress = mapOf(seriesId, uint32, SERIES_MAX);
 
-export const PROGRESS = messageCodec(
-  'purge progress',
-  progressRows,
-  (progress: Progress) => [...progress],
-  (progress): Progress => new Map(progress),
-);
+export const PROGRESS = messageCodec('purge progress', progress);
 
-export interface ArchiveCall {
-  readonly progress: Progress;
+const archiveCall = record({
+  progress,
   /** The series whose next batches the caller wants. */
-  readonly wanted: SeriesId | undefined;
-}
+  wanted: orUndefined(seriesId),
+});
+export type ArchiveCall = Value<typeof archiveCall>;
 
-export interface ArchiveReply {
-  readonly progress: Progress;
-  readonly batches: readonly SignedBatch[];
-}
+const archiveReply = record({ progress, batches: rows(signedBatch, REPLY_BATCHES) });
+export type ArchiveReply = Value<typeof archiveReply>;
 
 /** Two PoPs tell each other which batches they have applied, and the caller gets those that it lacks. */
 export const PURGE_ARCHIVE_PROTOCOL = streamProtocol({
   name: 'purge-archive',
   id: '/presage/purge-archive/1',
   concurrency: 4,
-  request: messageCodec(
-    'purge archive call',
-    v.strictTuple([progressRows, v.nullable(seriesId)]),
-    ({ progress, wanted }: ArchiveCall) => [[...progress], wanted ?? null],
-    ([progress, wanted]): ArchiveCall => ({ progress: new Map(progress), wanted: wanted ?? undefined }),
-  ),
-  reply: messageCodec(
-    'purge archive reply',
-    v.strictTuple([progressRows, rows(signedBatch, REPLY_BATCHES)]),
-    ({ progress, batches }: ArchiveReply) => [[...progress], batches],
-    ([progress, batches]): ArchiveReply => ({ progress: new Map(progress), batches }),
-  ),
+  request: messageCodec('purge archive call', archiveCall),
+  reply: messageCodec('purge archive reply', archiveReply),
 });

@@ -1,8 +1,10 @@
 import * as v from 'valibot';
-import type { PopId, SiteId } from '../../core/ids.ts';
+import type { PopId } from '../../core/ids.ts';
 import { hash32 } from '../../core/math/rendezvous.ts';
 import { streamProtocol } from '../../core/ports/streams.ts';
 import { messageCodec } from '../../core/wire/codec.ts';
+import { record, variants } from '../../core/wire/fields.ts';
+import type { Value } from '../../core/wire/packing.ts';
 import { popId, rows, sha256, siteId, text, uint } from '../../core/wire/schemas.ts';
 
 /** Number of tokens above which a PoP creates none. It accepts twice as many, because PoPs create them concurrently. */
@@ -16,22 +18,6 @@ export const TOKENS_PER_CALL = 1_024;
 
 /** A PoP that has passed a token on, and when the next one accepted it, Unix ms. */
 export type Hop = readonly [pop: PopId, at: number];
-
-/** The permission to purge one site. Times are Unix ms. */
-export interface PurgeToken {
-  readonly name: string;
-  readonly site: SiteId;
-  /** Hash of the secret, which identifies the token. */
-  readonly sha256: string;
-  readonly createdAt: number;
-  readonly expiresAt: number | null;
-  readonly revokedAt: number | null;
-  /**
-   * The way of the token, or of its revocation, from the PoP that made it. Each receiver adds the sender, so a compromised
-   * PoP cannot leave itself out. Empty if this PoP made it.
-   */
-  readonly via: readonly Hop[];
-}
 
 /** Whether a PoP was trustworthy at a time, by the operator's revocations. */
 export type IsCredible = (...hop: Hop) => boolean;
@@ -122,67 +108,46 @@ export class TokenSet {
   }
 }
 
-/** Delivers new tokens and revocations, or asks for those that the caller may lack. */
-export type TokensCall =
-  | { readonly type: 'push'; readonly tokens: readonly PurgeToken[] }
-  | { readonly type: 'pull'; readonly digest: readonly number[]; readonly first: number };
-
-export interface TokensReply {
-  readonly tokens: readonly PurgeToken[];
-  /** The shard at which to continue, if the tokens did not fit. */
-  readonly next: number | null;
-}
-
 export const hops = rows(v.strictTuple([popId, uint()]), HOPS_MAX);
 const time = v.nullable(uint());
-const tokenRows = rows(
-  v.strictTuple([text(64, 1), siteId, sha256, uint(), time, time, hops]),
-  TOKENS_PER_CALL,
-);
+const purgeToken = record({
+  name: text(64, 1),
+  site: siteId,
+  /** Hash of the secret, which identifies the token. */
+  sha256,
+  createdAt: uint(),
+  expiresAt: time,
+  revokedAt: time,
+  /**
+   * The way of the token, or of its revocation, from the PoP that made it. Each receiver adds the sender, so a compromised
+   * PoP cannot leave itself out. Empty if this PoP made it.
+   */
+  via: hops,
+});
+/** The permission to purge one site. Times are Unix ms. */
+export type PurgeToken = Value<typeof purgeToken>;
 
-const pack = (tokens: readonly PurgeToken[]) =>
-  tokens.map((one) => [
-    one.name,
-    one.site,
-    Buffer.from(one.sha256, 'hex'),
-    one.createdAt,
-    one.expiresAt,
-    one.revokedAt,
-    one.via,
-  ]);
+const tokens = rows(purgeToken, TOKENS_PER_CALL);
 
-const unpack = (packed: v.InferOutput<typeof tokenRows>): PurgeToken[] =>
-  packed.map(([name, site, hash, createdAt, expiresAt, revokedAt, via]) => ({
-    name,
-    site,
-    sha256: hash,
-    createdAt,
-    expiresAt,
-    revokedAt,
-    via,
-  }));
+const tokensCall = variants('type', {
+  push: { code: v.literal(0), tokens },
+  pull: { code: v.literal(1), digest: rows(uint(0xffff_ffff), SHARDS), first: uint(SHARDS) },
+});
+/** Delivers new tokens and revocations, or asks for those that the caller may lack. */
+export type TokensCall = Value<typeof tokensCall>;
+
+const tokensReply = record({
+  tokens,
+  /** The shard at which to continue, if the tokens did not fit. */
+  next: v.nullable(uint(SHARDS)),
+});
+export type TokensReply = Value<typeof tokensReply>;
 
 /** The reply to a push is its acknowledgment. Messages contain no secret, and of a site only the id from the charter. */
 export const TOKENS_PROTOCOL = streamProtocol({
   name: 'tokens',
   id: '/presage/tokens/1',
   concurrency: 8,
-  request: messageCodec(
-    'tokens call',
-    v.union([
-      v.strictTuple([v.literal(0), tokenRows]),
-      v.strictTuple([v.literal(1), rows(uint(0xffff_ffff), SHARDS), uint(SHARDS)]),
-    ]),
-    (call: TokensCall) => (call.type === 'push' ? [0, pack(call.tokens)] : [1, call.digest, call.first]),
-    (call): TokensCall =>
-      call[0] === 0
-        ? { type: 'push', tokens: unpack(call[1]) }
-        : { type: 'pull', digest: call[1], first: call[2] },
-  ),
-  reply: messageCodec(
-    'tokens reply',
-    v.strictTuple([tokenRows, v.nullable(uint(SHARDS))]),
-    ({ tokens, next }: TokensReply) => [pack(tokens), next],
-    ([tokens, next]): TokensReply => ({ tokens: unpack(tokens), next }),
-  ),
+  request: messageCodec('tokens call', tokensCall),
+  reply: messageCodec('tokens reply', tokensReply),
 });

@@ -1,7 +1,9 @@
 import * as v from 'valibot';
-import { idBytes, type Key16, type PopId, type SiteId } from '../../core/ids.ts';
+import type { Key16, PopId } from '../../core/ids.ts';
 import { streamProtocol } from '../../core/ports/streams.ts';
 import { messageCodec } from '../../core/wire/codec.ts';
+import { record } from '../../core/wire/fields.ts';
+import type { Value } from '../../core/wire/packing.ts';
 import { key16, rows, siteId, uint } from '../../core/wire/schemas.ts';
 
 // Reported writes. No PoP knows all that the others store, and a purge for every write would be too much, because beacons
@@ -13,33 +15,22 @@ export const REPORTED_WRITES = 2_048;
 /** Maximum number of writes that are kept for absent peers. */
 export const LOGGED_WRITES = 65_536;
 
-export interface ReportedWrite {
-  readonly site: SiteId;
-  readonly key16: Key16;
-  readonly soft: boolean;
+const reportedWrite = record({
+  site: siteId,
+  key16,
+  soft: v.boolean(),
   /** Real ms since the write, so that no clocks are compared. */
-  readonly ageMs: number;
-}
+  ageMs: uint(),
+});
+export type ReportedWrite = Value<typeof reportedWrite>;
 
 export const WRITES_PROTOCOL = streamProtocol({
   name: 'writes',
   id: '/presage/writes/1',
   concurrency: 2,
-  request: messageCodec(
-    'writes',
-    rows(v.strictTuple([siteId, key16, v.boolean(), uint()]), REPORTED_WRITES),
-    (writes: readonly ReportedWrite[]) =>
-      writes.map(({ site, key16, soft, ageMs }) => [site, idBytes(key16), soft, ageMs]),
-    (writes): readonly ReportedWrite[] =>
-      writes.map(([site, key16, soft, ageMs]) => ({ site, key16, soft, ageMs })),
-  ),
+  request: messageCodec('writes', rows(reportedWrite, REPORTED_WRITES)),
   /** Whether the writes were taken. Otherwise they came too fast, and are sent again. */
-  reply: messageCodec(
-    'writes reply',
-    v.boolean(),
-    (isTaken: boolean) => isTaken,
-    (isTaken) => isTaken,
-  ),
+  reply: messageCodec('writes reply', v.boolean()),
 });
 
 /** `at` is monotonic ms. */

@@ -1,9 +1,10 @@
-import * as v from 'valibot';
 import { BoundedMap } from '../../core/bounded-map.ts';
 import type { PopId } from '../../core/ids.ts';
 import { streamProtocol } from '../../core/ports/streams.ts';
 import { messageCodec } from '../../core/wire/codec.ts';
+import { record } from '../../core/wire/fields.ts';
 import { within } from '../../core/wire/limits.ts';
+import type { Value } from '../../core/wire/packing.ts';
 import { bytes, rows, uint } from '../../core/wire/schemas.ts';
 
 // Cache digests, as in Squid. An announcement takes some hundred bytes at every PoP, so only the latest ones are kept. For
@@ -24,32 +25,23 @@ const PAGE_BYTES_MAX = 512 * 1024;
 /** Maximum number of deletions that are remembered for one peer. */
 const WITHDRAWN_MAX = 16_384;
 
-export interface DigestReply {
+const digestReply = record({
   /** Number of files; 0 if the peer has no digest for the caller. */
-  readonly files: number;
+  files: uint(),
   /** Grows by one with each response that the peer stores. */
-  readonly stores: number;
+  stores: uint(),
   /** The requested page, and some that follow. */
-  readonly pages: readonly Uint8Array[];
-}
+  pages: rows(bytes(PAGE_BYTES_MAX), DIGEST_PAGES),
+});
+export type DigestReply = Value<typeof digestReply>;
 
 /** The request is the number of a page. `DIGEST_PAGES` asks for none. */
 export const DIGEST_PROTOCOL = streamProtocol({
   name: 'digest',
   id: '/presage/digest/1',
   concurrency: 2,
-  request: messageCodec(
-    'digest request',
-    uint(DIGEST_PAGES),
-    (page: number) => page,
-    (page) => page,
-  ),
-  reply: messageCodec(
-    'digest',
-    within(2 * PAGE_BYTES_MAX, v.strictTuple([uint(), uint(), rows(bytes(PAGE_BYTES_MAX), DIGEST_PAGES)])),
-    ({ files, stores, pages }: DigestReply) => [files, stores, pages],
-    ([files, stores, pages]): DigestReply => ({ files, stores, pages }),
-  ),
+  request: messageCodec('digest request', uint(DIGEST_PAGES)),
+  reply: messageCodec('digest', within(2 * PAGE_BYTES_MAX, digestReply)),
 });
 
 /** Part of the protocol, like `PROBES`. It mixes as the end of MurmurHash3 does. */

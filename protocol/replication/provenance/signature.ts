@@ -1,8 +1,9 @@
 import { hash, type KeyObject } from 'node:crypto';
-import * as v from 'valibot';
 import { signBody, signedMessage, verifyByPop } from '../../cluster/membership/pop-key.ts';
 import { BoundedMap } from '../../core/bounded-map.ts';
 import type { Replica, ReplicaSignature } from '../../core/replica.ts';
+import { record } from '../../core/wire/fields.ts';
+import type { Wire } from '../../core/wire/packing.ts';
 import { bytes, popId, rows, uint } from '../../core/wire/schemas.ts';
 
 // Provenance. A content hash proves that a body is intact, but not that the origin sent it for this URL. Without more,
@@ -35,27 +36,14 @@ export interface Statement extends Pick<ReplicaSignature, 'signer' | 'reliesOn' 
   readonly replica: SignedReplica;
 }
 
-/** `[signer, reliesOn, receivedAt, path, bytes]`, in messages and on disk. */
-export const signatureSchema = v.pipe(
-  v.strictTuple([popId, rows(popId, SOURCES_MAX - 1), uint(), bytes(32 * HEIGHT_MAX), bytes(64, 64)]),
-  v.transform(
-    ([signer, reliesOn, receivedAt, path, signed]): ReplicaSignature => ({
-      signer,
-      reliesOn,
-      receivedAt,
-      path,
-      bytes: signed,
-    }),
-  ),
-);
-
-export const packSignature = (signature: ReplicaSignature): unknown[] => [
-  signature.signer,
-  signature.reliesOn,
-  signature.receivedAt,
-  signature.path,
-  signature.bytes,
-];
+/** A signature in messages and on disk. */
+export const signatureSchema: Wire<ReplicaSignature> = record({
+  signer: popId,
+  reliesOn: rows(popId, SOURCES_MAX - 1),
+  receivedAt: uint(),
+  path: bytes(32 * HEIGHT_MAX),
+  bytes: bytes(64, 64),
+});
 
 /** A leaf is the hash of a JSON array, so it cannot pass for an inner node, which is the hash of hex digits. */
 function leafOf({ signer, reliesOn, receivedAt, replica }: Statement): string {

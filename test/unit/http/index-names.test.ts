@@ -9,7 +9,8 @@ import { systemClock } from '../../../node/platform/clock.ts';
 import { INDEX_VERSIONS } from '../../../node/storage/index-tables.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
-import { INDEX_VERSION, NAMES_BYTES_MAX, packVersion } from '../../../protocol/demand/watch.ts';
+import { pack } from '../../../protocol/core/wire/packing.ts';
+import { INDEX_VERSION, NAMES_BYTES_MAX } from '../../../protocol/demand/watch.ts';
 import { charterOf } from '../../sim/cluster/operator.ts';
 import { VirtualDatabase } from '../../sim/world/database.ts';
 import { resultOf } from '../../support/index-samples.ts';
@@ -72,7 +73,7 @@ describe('An index with the size of conda-forge', () => {
     await home.prune(index, new Set(['list']));
     const parts = await Promise.all(home.since(index, 0).map((inner) => home.getPart(index, inner)));
     expect([parts.length, home.inners(index)]).toEqual([3, ['list']]);
-    for (const part of parts) await next.put(index, v.parse(INDEX_VERSION, packVersion(part!)));
+    for (const part of parts) await next.put(index, v.parse(INDEX_VERSION, pack(INDEX_VERSION, part!)));
     const copy = (await read(next))!;
     expect([copy.size, copy.has(65_536), copy.has(65_537), copy.contradicts(65_536, 34)]).toEqual([
       COUNT,

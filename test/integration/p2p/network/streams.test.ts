@@ -8,10 +8,11 @@ import { topicName } from '../../../../node/p2p/network/gossip.ts';
 import { OWN_PROFILE } from '../../../../node/p2p/network/mesh.ts';
 import { signPeerRecord } from '../../../../protocol/cluster/membership/peer-record.ts';
 import { popIdOf } from '../../../../protocol/cluster/membership/pop-key.ts';
-import { packProfile } from '../../../../protocol/cluster/membership/profile.ts';
+import { profileSchema } from '../../../../protocol/cluster/membership/profile.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
 import { PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
 import { encode } from '../../../../protocol/core/wire/codec.ts';
+import { pack } from '../../../../protocol/core/wire/packing.ts';
 import { collectGarbage } from '../../../support/collect-garbage.ts';
 import { RAW_PROTOCOLS, RAW_TOPICS } from '../../../support/raw-messages.ts';
 import { hasLoopbackNetwork } from '../../../support/system.ts';
@@ -55,7 +56,7 @@ async function attacker(
   const { stream, received } = await openAdmission(connection);
   stream.send(admissionFrame(0, certificate));
   await until('its certificate', () => Buffer.concat(received).length > 100);
-  stream.send(admissionFrame(1, packProfile(OWN_PROFILE)));
+  stream.send(admissionFrame(1, pack(profileSchema, OWN_PROFILE)));
   await until('admitted', () => victim.peers.connected().includes(popIdOf(key)));
   return { node, connection, self: popIdOf(key), key, certificate };
 }
