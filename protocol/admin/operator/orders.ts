@@ -2,13 +2,14 @@ import { hash, type KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { checkDelegation, DELEGATION_BYTES, openDelegation } from '../../cluster/membership/delegation.ts';
 import { openDocument, signDocument } from '../../cluster/membership/envelope.ts';
-import { type Genesis, genesisBytes, genesisSchema } from '../../cluster/membership/genesis.ts';
+import { type Genesis, genesisSchema } from '../../cluster/membership/genesis.ts';
 import { popIdOf, publicKeyOf } from '../../cluster/membership/pop-key.ts';
 import { BoundedMap } from '../../core/bounded-map.ts';
 import { coded, isErrorCode, PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
 import { streamProtocol } from '../../core/ports/streams.ts';
 import { messageCodec, opaque } from '../../core/wire/codec.ts';
+import { orUndefined, record } from '../../core/wire/fields.ts';
 import { converted } from '../../core/wire/packing.ts';
 import { bytes, popId, text, uint } from '../../core/wire/schemas.ts';
 import { PAYLOAD_BYTES } from './calls.ts';
@@ -44,15 +45,18 @@ const KIND = {
   code: 'OPERATOR_REFUSED',
   depth: 1,
   elements: 8,
-  schema: v.strictTuple([genesisSchema, v.nullable(popId), text(32), bytes(PAYLOAD_BYTES), uint(), bytes(8)]),
+  schema: record({
+    genesis: genesisSchema,
+    target: orUndefined(popId),
+    name: text(32),
+    request: bytes(PAYLOAD_BYTES),
+    at: uint(),
+    nonce: bytes(8),
+  }),
 } as const;
 
 export const signOrder = (order: Order, genesis: Genesis, key: KeyObject): Uint8Array =>
-  signDocument(
-    KIND,
-    [genesisBytes(genesis), order.target ?? null, order.name, order.request, order.at, order.nonce],
-    key,
-  );
+  signDocument(KIND, { ...order, genesis }, key);
 
 /** The reply to an order, or the error of the PoP. */
 export const OUTCOME = messageCodec(
@@ -104,10 +108,10 @@ export class OrderVerifier {
 
   open(signed: Uint8Array, { delegation }: Caller): Order {
     const key = delegation ? publicKeyOf(delegation.key) : this.#trust.operatorKey;
-    const [genesis, target, name, request, at, nonce] = openDocument(KIND, signed, key);
+    const { genesis, ...order } = openDocument(KIND, signed, key);
     if (genesis !== this.#trust.genesis)
       throw new PresageError('OPERATOR_REFUSED', 'the PoP belongs to another cluster');
-    return { target: target ?? undefined, name, request, at, nonce };
+    return order;
   }
 
   /** Verifies an order that a peer has passed on. Accepts it only once. Also throws `CLOCK_SKEW`. */

@@ -26,7 +26,7 @@ const KIND = {
 } as const;
 
 export const signReceipt = (order: Uint8Array, outcome: Uint8Array, key: KeyObject): Uint8Array =>
-  signDocument(KIND, [hash('sha256', order, 'buffer'), outcome], key);
+  signDocument(KIND, [hash('sha256', order), outcome], key);
 
 /** Returns the outcome that `pop` has signed for this order. Throws `ADMIT_IDENTITY`. */
 export function openReceipt(receipt: Uint8Array, order: Uint8Array, pop: PopId): Uint8Array {

@@ -2,10 +2,11 @@ import type { KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { PresageError } from '../../core/errors.ts';
 import { decode, encode, messageSpec } from '../../core/wire/codec.ts';
+import { record } from '../../core/wire/fields.ts';
 import { bytes, sha256, uint } from '../../core/wire/schemas.ts';
 import { DELEGATION_BYTES, type Delegation, openDelegation } from '../membership/delegation.ts';
 import { openDocument, signDocument } from '../membership/envelope.ts';
-import { type Genesis, genesisBytes, genesisSchema } from '../membership/genesis.ts';
+import { type Genesis, genesisSchema } from '../membership/genesis.ts';
 import { publicKeyOf } from '../membership/pop-key.ts';
 
 /**
@@ -47,14 +48,14 @@ const KIND = {
   code: 'CHARTER_INVALID',
   depth: 1,
   elements: 8,
-  schema: v.strictTuple([
-    v.literal(1),
-    genesisSchema,
-    v.pipe(uint(), v.minValue(1)),
-    sha256,
-    v.pipe(uint(EPOCH_MAX_MS), v.minValue(EPOCH_MIN_MS)),
-    uint(COMMITTEE_MAX),
-  ]),
+  schema: record({
+    format: v.literal(1),
+    genesis: genesisSchema,
+    version: v.pipe(uint(), v.minValue(1)),
+    hash: sha256,
+    epochMs: v.pipe(uint(EPOCH_MAX_MS), v.minValue(EPOCH_MIN_MS)),
+    committee: uint(COMMITTEE_MAX),
+  }),
 } as const;
 
 /** The feature of a charter that a charter key has signed. Earlier releases verify only the operator's own key. */
@@ -73,9 +74,7 @@ export function issueTerms(
   key: KeyObject,
   delegation?: Uint8Array,
 ): Uint8Array {
-  const { version, hash, epochMs, committee } = terms;
-  const digest = new Uint8Array(Buffer.from(hash, 'hex'));
-  const signed = signDocument(KIND, [1, genesisBytes(genesis), version, digest, epochMs, committee], key);
+  const signed = signDocument(KIND, { ...terms, genesis }, key);
   return delegation ? encode([DELEGATED, delegation, signed]) : signed;
 }
 
@@ -103,7 +102,7 @@ export const signerOf = (
 export function openTerms(signed: Uint8Array, operatorKey: Uint8Array, genesis: Genesis): CharterTerms {
   const [inner, signer] = unwrap(signed, operatorKey, genesis);
   const key = signer ? publicKeyOf(signer.key) : operatorKey;
-  const [, own, version, hash, epochMs, committee] = openDocument(KIND, inner, key);
+  const { genesis: own, ...terms } = openDocument(KIND, inner, key);
   if (own !== genesis) throw new PresageError('CHARTER_INVALID', 'the charter belongs to another cluster');
-  return { version, hash, epochMs, committee };
+  return terms;
 }

@@ -2,6 +2,7 @@ import { createPrivateKey, type KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { PresageError } from '../../core/errors.ts';
 import { decode, encode, messageSpec } from '../../core/wire/codec.ts';
+import { orUndefined, record } from '../../core/wire/fields.ts';
 import { bytes, rows, text } from '../../core/wire/schemas.ts';
 import { type Certificate, inspectCertificate } from '../membership/certificate.ts';
 import { openDocument, signDocument } from '../membership/envelope.ts';
@@ -34,12 +35,12 @@ const KIND = {
   code: 'JOIN_TOKEN',
   depth: 2,
   elements: BOOTSTRAP_MAX + 8,
-  schema: v.strictTuple([
-    bytes(DOCUMENTS.maxBytes),
-    v.nullable(bytes(MEMBERS_BYTES)),
-    v.nullable(bytes(64)),
-    rows(text(200), BOOTSTRAP_MAX),
-  ]),
+  schema: record({
+    documents: bytes(DOCUMENTS.maxBytes),
+    members: orUndefined(bytes(MEMBERS_BYTES)),
+    secret: orUndefined(bytes(64)),
+    bootstrap: rows(text(200), BOOTSTRAP_MAX),
+  }),
 } as const;
 const TOKEN = messageSpec('token', v.strictTuple([bytes(512), bytes(KIND.maxBytes)]));
 
@@ -53,7 +54,7 @@ export function issueApprovedToken(
   const secret = key?.export({ format: 'der', type: 'pkcs8' });
   const signed = signDocument(
     KIND,
-    [DOCUMENTS.encode(grant), members ?? null, secret ?? null, bootstrap],
+    { documents: DOCUMENTS.encode(grant), members, secret, bootstrap },
     operator,
   );
   return PREFIX + Buffer.from(encode([encodeCluster(cluster), signed])).toString('base64url');
@@ -67,13 +68,13 @@ export function openApprovedToken(token: string): ApprovedToken {
       TOKEN,
     );
     const cluster = decodeCluster(identity);
-    const [documents, members, secret, bootstrap] = openDocument(KIND, signed, cluster.operatorKey);
+    const { documents, members, secret, bootstrap } = openDocument(KIND, signed, cluster.operatorKey);
     const grant = DOCUMENTS.decode(documents);
     return {
       cluster,
       own: inspectCertificate(grant.certificate, cluster.operatorKey, genesisOf(cluster)),
       grant,
-      members: members ?? undefined,
+      members,
       key: secret ? createPrivateKey({ key: Buffer.from(secret), format: 'der', type: 'pkcs8' }) : undefined,
       bootstrap,
     };

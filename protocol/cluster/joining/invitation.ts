@@ -2,14 +2,14 @@ import { createPrivateKey, type KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { PresageError } from '../../core/errors.ts';
 import { decode, encode, messageSpec } from '../../core/wire/codec.ts';
-import { bytes, rows, text, uint } from '../../core/wire/schemas.ts';
+import { record } from '../../core/wire/fields.ts';
+import { bytes, hex, rows, text, uint } from '../../core/wire/schemas.ts';
 import { openDocument, signDocument } from '../membership/envelope.ts';
 import {
   type Cluster,
   decodeCluster,
   encodeCluster,
   type Genesis,
-  genesisBytes,
   genesisOf,
   genesisSchema,
 } from '../membership/genesis.ts';
@@ -56,23 +56,23 @@ const KIND = {
   code: 'JOIN_TOKEN',
   depth: 2,
   elements: BOOTSTRAP_MAX + 8,
-  schema: v.strictTuple([
-    genesisSchema,
-    bytes(32, 32),
-    uint(8.64e15),
-    rows(text(200), BOOTSTRAP_MAX),
-    v.boolean(),
-  ]),
+  schema: record({
+    genesis: genesisSchema,
+    id: hex(bytes(32, 32)),
+    expiry: uint(8.64e15),
+    bootstrap: rows(text(200), BOOTSTRAP_MAX),
+    founding: v.boolean(),
+  }),
 } as const;
 const TOKEN = messageSpec('token', v.strictTuple([bytes(512), bytes(INVITATION_BYTES), bytes(64)]));
 
 /** Returns the text of a token. `key` must be a new Ed25519 private key. */
 export function issueToken(
-  { expiry, bootstrap, founding }: Omit<Invitation, 'id'>,
+  invitation: Omit<Invitation, 'id'>,
   key: KeyObject,
   operator: { readonly cluster: Cluster; readonly key: KeyObject },
 ): string {
-  const fields = [genesisBytes(genesisOf(operator.cluster)), rawPublicKey(key), expiry, bootstrap, founding];
+  const fields = { ...invitation, genesis: genesisOf(operator.cluster), id: idOf(key) };
   const token = encode([
     encodeCluster(operator.cluster),
     signDocument(KIND, fields, operator.key),
@@ -90,7 +90,7 @@ export function openToken(token: string): Token {
     const trust = { operatorKey: cluster.operatorKey, genesis: genesisOf(cluster) };
     const invitation = openInvitation(signed, trust);
     const key = createPrivateKey({ key: Buffer.from(secret), format: 'der', type: 'pkcs8' });
-    if (hex(rawPublicKey(key)) !== invitation.id) throw new Error('the key does not match the invitation');
+    if (idOf(key) !== invitation.id) throw new Error('the key does not match the invitation');
     return { cluster, trust, invitation, signed, key };
   } catch (error) {
     throw new PresageError('JOIN_TOKEN', 'the token is incomplete or damaged', {}, error);
@@ -99,9 +99,9 @@ export function openToken(token: string): Token {
 
 /** Verifies an invitation without checking its expiry. Throws `JOIN_TOKEN`. */
 export function openInvitation(signed: Uint8Array, trust: TrustAnchor): Invitation {
-  const [genesis, key, expiry, bootstrap, founding] = openDocument(KIND, signed, trust.operatorKey);
+  const { genesis, ...invitation } = openDocument(KIND, signed, trust.operatorKey);
   if (genesis !== trust.genesis) throw new PresageError('JOIN_TOKEN', 'the token belongs to another cluster');
-  return { id: hex(key), expiry, bootstrap, founding };
+  return invitation;
 }
 
 /** Throws `JOIN_TOKEN` if the invitation has expired at `now`, Unix ms. */
@@ -110,4 +110,4 @@ export function checkExpiry({ expiry }: Invitation, now: number): void {
     throw new PresageError('JOIN_TOKEN', `the token expired at ${new Date(expiry).toISOString()}`);
 }
 
-const hex = (key: Uint8Array): string => Buffer.from(key).toString('hex');
+const idOf = (key: KeyObject): string => Buffer.from(rawPublicKey(key)).toString('hex');

@@ -2,6 +2,8 @@ import type { KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
+import { merged, optional, record } from '../../core/wire/fields.ts';
+import type { Wire } from '../../core/wire/packing.ts';
 import { bytes, popId, regionId, rows, uint } from '../../core/wire/schemas.ts';
 import { popName } from '../membership/certificate.ts';
 import { openEnvelope, readBody, signDocument, signEnvelope } from '../membership/envelope.ts';
@@ -41,29 +43,28 @@ export interface JoinRequest {
 export const REQUEST_BYTES = 4096;
 const ADDRESSES_MAX = 16;
 
-const port = v.nullable(uint(65_535));
+const port = optional(uint(65_535));
 const BY_POP = {
   domain: 'presage/join-request/1',
   maxBytes: REQUEST_BYTES,
   code: 'JOIN_REQUEST',
   depth: 2,
   elements: ADDRESSES_MAX + 16,
-  schema: v.strictTuple([
-    bytes(INVITATION_BYTES),
-    popId,
-    bytes(32, 32),
-    popName,
-    v.nullable(regionId),
-    v.nullable(rows(v.pipe(v.string(), v.ip()), ADDRESSES_MAX)),
-    v.strictTuple([port, port, port]),
-  ]),
+  schema: record({
+    invited: bytes(INVITATION_BYTES),
+    pop: popId,
+    recipientKey: bytes(32, 32),
+    name: popName,
+    region: optional<Wire<string>>(regionId),
+    addresses: optional(rows(v.pipe(v.string(), v.ip()), ADDRESSES_MAX)),
+    ports: merged({ http: port, https: port, dns: port }),
+  }),
 } as const;
 const BY_TOKEN = { domain: 'presage/join-proof/1', maxBytes: REQUEST_BYTES, code: 'JOIN_REQUEST' } as const;
 
 /** Signs a request with the PoP's private key and the token. Throws `JOIN_REQUEST` for invalid fields. */
 export function signRequest(fields: RequestedFields, key: KeyObject, token: Token): Uint8Array {
-  const { name, region = null, addresses = null, http = null, https = null, dns = null } = fields;
-  const body = [token.signed, popIdOf(key), recipientKeyOf(key), name, region, addresses, [http, https, dns]];
+  const body = { ...fields, invited: token.signed, pop: popIdOf(key), recipientKey: recipientKeyOf(key) };
   return signEnvelope(BY_TOKEN, signDocument(BY_POP, body, key), token.key);
 }
 
@@ -71,7 +72,7 @@ export function signRequest(fields: RequestedFields, key: KeyObject, token: Toke
 export function verifyRequest(signed: Uint8Array, trust: TrustAnchor, now: number): JoinRequest {
   const outer = openEnvelope(BY_TOKEN, signed);
   const inner = openEnvelope(BY_POP, outer.body);
-  const [invited, pop, recipientKey, name, region, addresses, ports] = readBody(BY_POP, inner.body);
+  const { invited, pop, recipientKey, ...fields } = readBody(BY_POP, inner.body);
   const invitation = openInvitation(invited, trust);
   checkExpiry(invitation, now);
   if (
@@ -80,7 +81,5 @@ export function verifyRequest(signed: Uint8Array, trust: TrustAnchor, now: numbe
   ) {
     throw new PresageError('JOIN_REQUEST', 'the request has an invalid signature');
   }
-  const [http, https, dns] = ports.map((one) => one ?? undefined);
-  const fields = { name, region: region ?? undefined, addresses: addresses ?? undefined, http, https, dns };
   return { invitation, pop, recipientKey, fields };
 }

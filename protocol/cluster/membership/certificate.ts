@@ -1,30 +1,11 @@
 import type { KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { PresageError } from '../../core/errors.ts';
-import type { PopId, RegionId } from '../../core/ids.ts';
+import { record } from '../../core/wire/fields.ts';
+import type { Value } from '../../core/wire/packing.ts';
 import { popId, regionId, rows, text, uint } from '../../core/wire/schemas.ts';
 import { openDocument, signDocument } from './envelope.ts';
-import { type Genesis, genesisBytes, genesisSchema } from './genesis.ts';
-
-/** Admits one PoP to one cluster. Signed by the operator, verified by every peer. */
-export interface Certificate {
-  readonly genesis: Genesis;
-  readonly pop: PopId;
-  /** Name of the PoP, for operators and the charter. Unique in the cluster: `a-z 0-9 - .`, at most 63 characters. */
-  readonly name: string;
-  readonly region: RegionId;
-  /** Service addresses, to which DNS sends clients. */
-  readonly addressesV4: readonly string[];
-  readonly addressesV6: readonly string[];
-  /** Ports of the services at these addresses; 0 if a service does not run. */
-  readonly ports: { readonly http: number; readonly https: number; readonly dns: number };
-  /** Upper limits on the capacity that the PoP can report, MiB and KiB/s; 0 means no limit. */
-  readonly storageCeilingMiB: number;
-  readonly fillCeilingKiBps: number;
-  /** Validity, Unix ms, `notBefore` inclusive and `expiry` exclusive. */
-  readonly notBefore: number;
-  readonly expiry: number;
-}
+import { type Genesis, genesisSchema } from './genesis.ts';
 
 /** Maximum difference between the clocks of the operator's machine and of the PoPs, ms. */
 export const CLOCK_TOLERANCE_MS = 5 * 60_000;
@@ -36,46 +17,41 @@ const DAY_MS = 86_400_000;
 const port = uint(65_535);
 const NAME = /^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$/;
 export const popName = v.pipe(text(63, 1), v.regex(NAME, 'name of a PoP'));
+
+const certificateRow = record({
+  format: v.literal(1),
+  genesis: genesisSchema,
+  pop: popId,
+  /** Name of the PoP, for operators and the charter. Unique in the cluster: `a-z 0-9 - .`, at most 63 characters. */
+  name: popName,
+  region: regionId,
+  /** Service addresses, to which DNS sends clients. */
+  addressesV4: rows(v.pipe(v.string(), v.ipv4()), ADDRESSES),
+  addressesV6: rows(v.pipe(v.string(), v.ipv6()), ADDRESSES),
+  /** Ports of the services at these addresses; 0 if a service does not run. */
+  ports: record({ http: port, https: port, dns: port }),
+  /** Upper limits on the capacity that the PoP can report, MiB and KiB/s; 0 means no limit. */
+  storageCeilingMiB: uint(),
+  fillCeilingKiBps: uint(),
+  /** Validity, Unix ms, `notBefore` inclusive and `expiry` exclusive. */
+  notBefore: uint(),
+  expiry: uint(),
+});
+/** Admits one PoP to one cluster. Signed by the operator, verified by every peer. */
+export type Certificate = Value<typeof certificateRow>;
+
 const KIND = {
   domain: 'presage/certificate/1',
   maxBytes: CERTIFICATE_BYTES,
   code: 'ADMIT_CERTIFICATE',
   depth: 2,
   elements: 48,
-  schema: v.strictTuple([
-    v.literal(1),
-    genesisSchema,
-    popId,
-    popName,
-    regionId,
-    rows(v.pipe(v.string(), v.ipv4()), ADDRESSES),
-    rows(v.pipe(v.string(), v.ipv6()), ADDRESSES),
-    v.strictTuple([port, port, port]),
-    uint(),
-    uint(),
-    uint(),
-    uint(),
-  ]),
+  schema: certificateRow,
 } as const;
 
 /** Signs a certificate with the operator's private key. Throws `ADMIT_CERTIFICATE` for invalid fields. */
 export function issueCertificate(certificate: Certificate, operator: KeyObject): Uint8Array {
-  const { ports } = certificate;
-  const fields = [
-    1,
-    genesisBytes(certificate.genesis),
-    certificate.pop,
-    certificate.name,
-    certificate.region,
-    certificate.addressesV4,
-    certificate.addressesV6,
-    [ports.http, ports.https, ports.dns],
-    certificate.storageCeilingMiB,
-    certificate.fillCeilingKiBps,
-    certificate.notBefore,
-    certificate.expiry,
-  ];
-  return signDocument(KIND, fields, operator);
+  return signDocument(KIND, certificate, operator);
 }
 
 /**
@@ -102,24 +78,11 @@ export function inspectCertificate(
   operatorKey: Uint8Array,
   genesis: Genesis,
 ): Certificate {
-  const [, own, pop, name, region, addressesV4, addressesV6, ports, storage, fill, notBefore, expiry] =
-    openDocument(KIND, bytes, operatorKey);
-  if (own !== genesis) {
+  const certificate = openDocument(KIND, bytes, operatorKey);
+  if (certificate.genesis !== genesis) {
     throw new PresageError('ADMIT_CERTIFICATE', 'the certificate belongs to another cluster');
   }
-  return {
-    genesis,
-    pop,
-    name,
-    region,
-    addressesV4,
-    addressesV6,
-    notBefore,
-    expiry,
-    ports: { http: ports[0], https: ports[1], dns: ports[2] },
-    storageCeilingMiB: storage,
-    fillCeilingKiBps: fill,
-  };
+  return certificate;
 }
 
 type Validity = Pick<Certificate, 'notBefore' | 'expiry'>;

@@ -2,9 +2,10 @@ import type { KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
+import { record } from '../../core/wire/fields.ts';
 import { popId, text, uint } from '../../core/wire/schemas.ts';
 import { openDocument, signDocument } from './envelope.ts';
-import { type Genesis, genesisBytes, genesisSchema } from './genesis.ts';
+import { type Genesis, genesisSchema } from './genesis.ts';
 
 /** The operator's permission for another key, a charter key, to sign charters and nothing else. */
 export interface Delegation {
@@ -24,26 +25,23 @@ const KIND = {
   code: 'OPERATOR_REFUSED',
   depth: 1,
   elements: 6,
-  schema: v.strictTuple([
-    v.literal(1),
-    genesisSchema,
-    popId,
-    v.pipe(text(32), v.regex(DELEGATE_NAME, 'name of a charter key')),
-    uint(8.64e15),
-  ]),
+  schema: record({
+    format: v.literal(1),
+    genesis: genesisSchema,
+    key: popId,
+    name: v.pipe(text(32), v.regex(DELEGATE_NAME, 'name of a charter key')),
+    expiry: uint(8.64e15),
+  }),
 } as const;
 
-export const issueDelegation = (
-  { key, name, expiry }: Delegation,
-  genesis: Genesis,
-  operator: KeyObject,
-): Uint8Array => signDocument(KIND, [1, genesisBytes(genesis), key, name, expiry], operator);
+export const issueDelegation = (delegation: Delegation, genesis: Genesis, operator: KeyObject): Uint8Array =>
+  signDocument(KIND, { ...delegation, genesis }, operator);
 
 /** Verifies the signature of a delegation, but neither its expiry nor revocations. Throws `OPERATOR_REFUSED`. */
 export function openDelegation(signed: Uint8Array, operatorKey: Uint8Array, genesis: Genesis): Delegation {
-  const [, own, key, name, expiry] = openDocument(KIND, signed, operatorKey);
+  const { genesis: own, ...delegation } = openDocument(KIND, signed, operatorKey);
   if (own !== genesis) throw new PresageError('OPERATOR_REFUSED', 'the charter key is for another cluster');
-  return { key, name, expiry };
+  return delegation;
 }
 
 /** Throws `OPERATOR_REFUSED` if a charter key has expired at `now`, or was revoked. */

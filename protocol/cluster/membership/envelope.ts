@@ -2,6 +2,7 @@ import type { KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { type ErrorCode, PresageError } from '../../core/errors.ts';
 import { decode, encode } from '../../core/wire/codec.ts';
+import { pack, type Value } from '../../core/wire/packing.ts';
 import { bytes } from '../../core/wire/schemas.ts';
 import { signBody, verifyBody } from './pop-key.ts';
 
@@ -29,10 +30,10 @@ const OVERHEAD_BYTES = 80;
 /** Signs a document. Throws the kind's code for fields that do not match the schema. */
 export function signDocument<S extends v.GenericSchema>(
   kind: DocumentKind<S>,
-  fields: readonly unknown[],
+  fields: Value<S>,
   key: KeyObject,
 ): Uint8Array {
-  const body = encode(fields);
+  const body = encode(pack(kind.schema, fields));
   readBody(kind, body);
   return signEnvelope(kind, body, key);
 }

@@ -2,10 +2,11 @@ import type { KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { PresageError } from '../../core/errors.ts';
 import { byBytes } from '../../core/math/integers.ts';
+import { record } from '../../core/wire/fields.ts';
 import { bytes, rows } from '../../core/wire/schemas.ts';
 import { CERTIFICATE_BYTES, type Certificate, inspectCertificate } from './certificate.ts';
 import { openDocument, signDocument } from './envelope.ts';
-import { type Genesis, genesisBytes, genesisSchema } from './genesis.ts';
+import { type Genesis, genesisSchema } from './genesis.ts';
 import { rawPublicKey } from './pop-key.ts';
 
 /**
@@ -31,11 +32,11 @@ const KIND = {
   code: 'FOUNDERS_INVALID',
   depth: 2,
   elements: FOUNDERS_MAX + 8,
-  schema: v.strictTuple([
-    v.literal(1),
-    genesisSchema,
-    v.pipe(rows(bytes(CERTIFICATE_BYTES, 1), FOUNDERS_MAX), v.minLength(1)),
-  ]),
+  schema: record({
+    format: v.literal(1),
+    genesis: genesisSchema,
+    certificates: v.pipe(rows(bytes(CERTIFICATE_BYTES, 1), FOUNDERS_MAX), v.minLength(1)),
+  }),
 } as const;
 
 /**
@@ -52,7 +53,7 @@ export function issueFounders(
     .map((signed) => founderOf(signed, operatorKey, genesis))
     .sort((a, b) => byBytes(a.certificate.pop, b.certificate.pop));
   check(founders);
-  return signDocument(KIND, [1, genesisBytes(genesis), founders.map(({ signed }) => signed)], operator);
+  return signDocument(KIND, { genesis, certificates: founders.map(({ signed }) => signed) }, operator);
 }
 
 /**
@@ -64,7 +65,7 @@ export function verifyFounders(
   operatorKey: Uint8Array,
   genesis: Genesis,
 ): readonly Founder[] {
-  const [, own, certificates] = openDocument(KIND, signed, operatorKey);
+  const { genesis: own, certificates } = openDocument(KIND, signed, operatorKey);
   if (own !== genesis) throw new PresageError('FOUNDERS_INVALID', 'the list belongs to another cluster');
   const founders = certificates.map((one) => founderOf(one, operatorKey, genesis));
   check(founders);

@@ -2,11 +2,12 @@ import { hash, type KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
+import { record } from '../../core/wire/fields.ts';
 import { bytes, popId, rows, uint } from '../../core/wire/schemas.ts';
 import { CERTIFICATE_BYTES, inspectCertificate, popName } from './certificate.ts';
 import { openDocument, signDocument } from './envelope.ts';
 import { FOUNDERS_BYTES, FOUNDERS_MAX, type Founder } from './founders.ts';
-import { type Genesis, genesisBytes, genesisSchema } from './genesis.ts';
+import { type Genesis, genesisSchema } from './genesis.ts';
 
 /**
  * A list of members, with which the operator restarts consensus. The founders are generation 1, and each list begins
@@ -53,14 +54,14 @@ const KIND = {
   code: 'MEMBERS_INVALID',
   depth: 3,
   elements: FOUNDERS_MAX + 3 * RETIRED_MAX + 8,
-  schema: v.strictTuple([
-    v.literal(1),
-    genesisSchema,
-    v.pipe(uint(), v.minValue(2)),
-    uint(),
-    v.pipe(rows(bytes(CERTIFICATE_BYTES, 1), FOUNDERS_MAX), v.minLength(1)),
-    rows(v.strictTuple([popId, popName]), RETIRED_MAX),
-  ]),
+  schema: record({
+    format: v.literal(1),
+    genesis: genesisSchema,
+    number: v.pipe(uint(), v.minValue(2)),
+    at: uint(),
+    certificates: v.pipe(rows(bytes(CERTIFICATE_BYTES, 1), FOUNDERS_MAX), v.minLength(1)),
+    retired: rows(record({ pop: popId, name: popName }), RETIRED_MAX),
+  }),
 } as const;
 
 export const isLater = (a: Generation, b: Generation): boolean =>
@@ -71,15 +72,13 @@ export const retires = (list: Pick<MemberList, 'retired'> | undefined, pop: PopI
 
 /** Signs a list with the operator's private key. Throws `MEMBERS_INVALID`. */
 export function issueMembers(draft: MemberDraft, genesis: Genesis, operator: KeyObject): Uint8Array {
-  const { number, at } = draft.generation;
-  const members = draft.members.map(({ signed }) => signed);
-  const retired = draft.retired.map(({ pop, name }) => [pop, name]);
-  return signDocument(KIND, [1, genesisBytes(genesis), number, at, members, retired], operator);
+  const certificates = draft.members.map(({ signed }) => signed);
+  return signDocument(KIND, { ...draft.generation, genesis, certificates, retired: draft.retired }, operator);
 }
 
 /** Verifies a signed list. Ignores the dates of its certificates, because it outlives them. Throws `MEMBERS_INVALID`. */
 export function verifyMembers(signed: Uint8Array, operatorKey: Uint8Array, genesis: Genesis): MemberList {
-  const [, own, number, at, certificates, gone] = openDocument(KIND, signed, operatorKey);
+  const { genesis: own, number, at, certificates, retired } = openDocument(KIND, signed, operatorKey);
   if (own !== genesis) throw new PresageError('MEMBERS_INVALID', 'the list belongs to another cluster');
   const members = certificates.map((one): Founder => {
     try {
@@ -88,7 +87,6 @@ export function verifyMembers(signed: Uint8Array, operatorKey: Uint8Array, genes
       throw new PresageError('MEMBERS_INVALID', (error as Error).message, {}, error);
     }
   });
-  const retired = gone.map(([pop, name]) => ({ pop, name }));
   const pops = [...members.map(({ certificate }) => certificate), ...retired].map(({ pop }) => pop);
   if (new Set(pops).size < pops.length) throw new PresageError('MEMBERS_INVALID', 'a PoP is listed twice');
   return { generation: { number, at, id: hash('sha256', signed) as Genesis }, members, retired, signed };

@@ -2,7 +2,9 @@ import type { KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { PresageError } from '../../core/errors.ts';
 import { encode } from '../../core/wire/codec.ts';
-import { bytes, rows, text, uint } from '../../core/wire/schemas.ts';
+import { record } from '../../core/wire/fields.ts';
+import { pack } from '../../core/wire/packing.ts';
+import { bytes, firstRows, sha256, text, uint } from '../../core/wire/schemas.ts';
 import { CERTIFICATE_BYTES, type Certificate, inspectCertificate, verifyCertificate } from './certificate.ts';
 import { openEnvelope, readBody, signEnvelope } from './envelope.ts';
 import type { Genesis } from './genesis.ts';
@@ -45,15 +47,15 @@ const KIND = {
   code: 'ADMIT_CERTIFICATE',
   depth: 2,
   elements: 32,
-  schema: v.strictTuple([
-    v.literal(3),
-    bytes(CERTIFICATE_BYTES),
-    uint(),
-    rows(address, MAX_ADDRESSES),
-    bytes(32, 32),
-    rows(address, MAX_ADDRESSES),
-    v.pipe(text(48), v.regex(/^\d+\.\d+\.\d+[\w.+-]*$/, 'version')),
-  ]),
+  schema: record({
+    format: v.literal(3),
+    certificateBytes: bytes(CERTIFICATE_BYTES),
+    sequence: uint(),
+    addresses: firstRows(address, MAX_ADDRESSES),
+    fingerprint: sha256,
+    served: firstRows(address, MAX_ADDRESSES),
+    version: v.pipe(text(48), v.regex(/^\d+\.\d+\.\d+[\w.+-]*$/, 'version')),
+  }),
 } as const;
 
 /** Whether a peer record can contain an address. */
@@ -61,21 +63,14 @@ export const isPeerAddress = (text: string): boolean =>
   text.length <= ADDRESS_CHARACTERS && ADDRESS.test(text);
 
 export function signPeerRecord(
-  certificate: Uint8Array,
+  certificateBytes: Uint8Array,
   sequence: number,
   { addresses, transfer, version }: Pick<PeerRecord, 'addresses' | 'transfer' | 'version'>,
   key: KeyObject,
 ): Uint8Array {
-  const fields = [
-    3,
-    certificate,
-    sequence,
-    addresses.slice(0, MAX_ADDRESSES),
-    Buffer.from(transfer.fingerprint, 'hex'),
-    transfer.addresses.slice(0, MAX_ADDRESSES),
-    version,
-  ];
-  return signEnvelope(KIND, encode(fields), key);
+  const { fingerprint, addresses: served } = transfer;
+  const fields = { certificateBytes, sequence, addresses, fingerprint, served, version };
+  return signEnvelope(KIND, encode(pack(KIND.schema, fields)), key);
 }
 
 /** Throws `ADMIT_CERTIFICATE` or `ADMIT_EXPIRED`. Without `now`, the dates of the certificate are ignored. */
@@ -86,7 +81,7 @@ export function verifyPeerRecord(
   now?: number,
 ): PeerRecord {
   const { body, signature } = openEnvelope(KIND, signed);
-  const [, certificateBytes, sequence, addresses, fingerprint, served, version] = readBody(KIND, body);
+  const { certificateBytes, fingerprint, served, ...fields } = readBody(KIND, body);
   const certificate =
     now === undefined
       ? inspectCertificate(certificateBytes, operatorKey, genesis)
@@ -94,10 +89,9 @@ export function verifyPeerRecord(
   if (!verifyBody(KIND.domain, body, signature, publicKeyOf(certificate.pop))) {
     throw new PresageError('ADMIT_CERTIFICATE', 'peer record: not signed by its PoP');
   }
-  const transfer = { fingerprint: Buffer.from(fingerprint).toString('hex'), addresses: served };
-  return { certificate, certificateBytes, sequence, addresses, transfer, version };
+  return { ...fields, certificate, certificateBytes, transfer: { fingerprint, addresses: served } };
 }
 
 /** Returns the signed certificate in a peer record, without verifying either. Throws `ADMIT_CERTIFICATE`. */
 export const certificateIn = (signed: Uint8Array): Uint8Array =>
-  readBody(KIND, openEnvelope(KIND, signed).body)[1];
+  readBody(KIND, openEnvelope(KIND, signed).body).certificateBytes;

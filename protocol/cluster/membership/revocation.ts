@@ -3,9 +3,11 @@ import * as v from 'valibot';
 import { PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
 import { revocationWithoutSince } from '../../core/legacy/revocations.ts';
+import { optional, record } from '../../core/wire/fields.ts';
+import { converted, same, type Wire } from '../../core/wire/packing.ts';
 import { popId, rows, text, uint } from '../../core/wire/schemas.ts';
 import { openDocument, openEnvelope, readBody, signDocument } from './envelope.ts';
-import { type Genesis, genesisBytes, genesisSchema } from './genesis.ts';
+import { type Genesis, genesisSchema } from './genesis.ts';
 
 /** PoPs that the operator has revoked permanently. Lists add up; see `RevocationSet`. */
 export interface RevocationList {
@@ -26,23 +28,31 @@ export interface Revocation {
 const REVOCATION_ROWS = 1024;
 export const REVOCATION_BYTES = 256 * 1024;
 
-const row = v.strictTuple([popId, uint(), text(100), v.nullable(uint())]);
-const kindWith = <S extends v.GenericSchema>(rowSchema: S) =>
+const row = converted(
+  record({ pop: popId, at: uint(), reason: text(100), since: optional(uint()) }),
+  ({ since, ...revocation }): Revocation => (since === undefined ? revocation : { ...revocation, since }),
+  same,
+);
+const kindWith = (rowSchema: Wire<Revocation>) =>
   ({
     domain: 'presage/revocation/1',
     maxBytes: REVOCATION_BYTES,
     code: 'ADMIT_CERTIFICATE',
     depth: 3,
     elements: 5 * REVOCATION_ROWS + 8,
-    schema: v.strictTuple([v.literal(1), genesisSchema, uint(), rows(rowSchema, REVOCATION_ROWS)]),
+    schema: record({
+      format: v.literal(1),
+      genesis: genesisSchema,
+      version: uint(),
+      revoked: rows(rowSchema, REVOCATION_ROWS),
+    }),
   }) as const;
 const KIND = kindWith(row);
 const ANY_FORMAT = kindWith(v.union([row, revocationWithoutSince]));
 
 /** Signs a list with the operator's private key. */
 export function issueRevocations(list: RevocationList, operator: KeyObject): Uint8Array {
-  const revoked = list.revoked.map(({ pop, at, reason, since }) => [pop, at, reason, since ?? null]);
-  return signDocument(KIND, [1, genesisBytes(list.genesis), list.version, revoked], operator);
+  return signDocument(KIND, list, operator);
 }
 
 /** Throws `ADMIT_CERTIFICATE` if the list is malformed, badly signed or belongs to another cluster. */
@@ -51,20 +61,11 @@ export function verifyRevocations(
   operatorKey: Uint8Array,
   genesis: Genesis,
 ): RevocationList {
-  const [, own, version, revoked] = openDocument(ANY_FORMAT, bytes, operatorKey);
-  if (own !== genesis) {
+  const list = openDocument(ANY_FORMAT, bytes, operatorKey);
+  if (list.genesis !== genesis) {
     throw new PresageError('ADMIT_CERTIFICATE', 'the revocation list belongs to another cluster');
   }
-  return {
-    genesis,
-    version,
-    revoked: revoked.map(([pop, at, reason, since]) => ({
-      pop,
-      at,
-      reason,
-      ...(since !== null && { since }),
-    })),
-  };
+  return list;
 }
 
 /**

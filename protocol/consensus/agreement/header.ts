@@ -4,22 +4,25 @@ import { type Genesis, genesisBytes } from '../../cluster/membership/genesis.ts'
 import { PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
 import { decode, encode } from '../../core/wire/codec.ts';
+import { orUndefined, record } from '../../core/wire/fields.ts';
+import { pack, type Value } from '../../core/wire/packing.ts';
 import { popId, rows, sha256, uint } from '../../core/wire/schemas.ts';
-import { type Cert, type Digest, MAX_ROSTER, type SlotDigest } from './messages.ts';
+import { type Cert, type Digest, MAX_ROSTER } from './messages.ts';
 import type { Quorum } from './quorum.ts';
 
-/** The decision of one height, the same at all correct PoPs. */
-export interface Header {
-  readonly height: number;
+const headerRow = record({
+  height: v.pipe(uint(), v.minValue(1)),
   /** Hash of the previous header; at height 1, of the genesis. */
-  readonly previous: Digest;
+  previous: sha256,
   /** The proposals that count, in ascending order of slots. */
-  readonly included: readonly SlotDigest[];
+  included: rows(v.strictTuple([uint(MAX_ROSTER - 1), sha256]), MAX_ROSTER),
   /** SHA-256 of the state after this height. */
-  readonly stateHash: Digest;
+  stateHash: sha256,
   /** The roster from the next height on, if this height changes it; sorted. */
-  readonly roster: readonly PopId[] | undefined;
-}
+  roster: orUndefined(v.pipe(rows(popId, MAX_ROSTER), v.minLength(1))),
+});
+/** The decision of one height, the same at all correct PoPs. */
+export type Header = Value<typeof headerRow>;
 
 /** Signs with this PoP's key. */
 export type SignMessage = (message: Uint8Array) => Uint8Array;
@@ -36,33 +39,23 @@ export const chainRoot = (genesis: Genesis): Digest => digestOf(genesisBytes(gen
 export const inSlotOrder = (pops: Iterable<PopId>): PopId[] =>
   [...new Set(pops)].sort((a, b) => (a < b ? -1 : a > b ? 1 : 0));
 
-const schema = v.strictTuple([
-  v.pipe(uint(), v.minValue(1)),
-  sha256,
-  rows(v.strictTuple([uint(MAX_ROSTER - 1), sha256]), MAX_ROSTER),
-  sha256,
-  v.nullable(v.pipe(rows(popId, MAX_ROSTER), v.minLength(1))),
-]);
-
-/** `[h, prev, [[slot, id]…], stateHash, roster | nil]`. COMMITs sign the hash of these bytes. */
-export function encodeHeader({ height, previous, included, stateHash, roster }: Header): Uint8Array {
-  const slots = included.map(([slot, id]) => [slot, digestBytes(id)]);
-  return encode([height, digestBytes(previous), slots, digestBytes(stateHash), roster ?? null]);
-}
+/** COMMITs sign the hash of these bytes. */
+export const encodeHeader = (header: Header): Uint8Array => encode(pack(headerRow, header));
 
 /** Throws `WIRE_*`. */
 export function decodeHeader(data: Uint8Array): Header {
-  const [height, previous, included, stateHash, roster] = decode(data, {
+  const header = decode(data, {
     name: 'header',
     maxBytes: 128 * 1024,
     depth: 3,
     elements: 8 + 4 * MAX_ROSTER,
-    schema,
+    schema: headerRow,
   });
+  const { roster } = header;
   if (roster && inSlotOrder(roster).some((pop, slot) => pop !== roster[slot])) {
     throw new PresageError('WIRE_SCHEMA', 'header: the roster is not sorted');
   }
-  return { height, previous, included, stateHash, roster: roster ?? undefined };
+  return header;
 }
 
 /** A height as a database key that sorts like the number. */

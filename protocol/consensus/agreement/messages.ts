@@ -2,8 +2,10 @@ import * as v from 'valibot';
 import { PresageError } from '../../core/errors.ts';
 import { gossipTopic } from '../../core/ports/gossip.ts';
 import { streamProtocol } from '../../core/ports/streams.ts';
-import { decode, encode, messageSpec, opaque } from '../../core/wire/codec.ts';
+import { type Codec, messageCodec, opaque } from '../../core/wire/codec.ts';
+import { ofKind, orUndefined, record } from '../../core/wire/fields.ts';
 import { within } from '../../core/wire/limits.ts';
+import { converted, oneOf, same, type Value } from '../../core/wire/packing.ts';
 import { bytes, rows, sha256, uint } from '../../core/wire/schemas.ts';
 import type { Bitfield } from './bitfield.ts';
 
@@ -35,70 +37,6 @@ export type Cert = readonly (readonly [slot: number, signature: Uint8Array])[];
 /** An encoded header with its certificate. */
 export type Certified = readonly [header: Uint8Array, cert: Cert];
 
-export interface ProposeMessage {
-  readonly kind: 'propose';
-  readonly height: number;
-  readonly id: Digest;
-  /** Size of the body, bytes. */
-  readonly length: number;
-  readonly signature: Uint8Array;
-  readonly body: Uint8Array | undefined;
-}
-export interface EchoMessage {
-  readonly kind: 'echo';
-  readonly height: number;
-  readonly echoes: readonly SlotDigest[];
-}
-/** Slots of one block, counted from its first one, and the SHA-256 of their ids in slot order. */
-export type EchoBlock = readonly [block: number, slots: Bitfield, hash: Digest];
-/** An ECHO with digests instead of ids. Receivers resolve it with the PROPOSEs that they have. */
-export interface CompactEchoMessage {
-  readonly kind: 'compact-echo';
-  readonly height: number;
-  readonly blocks: readonly EchoBlock[];
-}
-export interface VoteMessage {
-  readonly kind: 'vote';
-  readonly height: number;
-  /** Rises with each message that has new votes. */
-  readonly seq: number;
-  /** READY for the id in the sender's ECHO. */
-  readonly ready: Bitfield;
-  /** READY for another id. */
-  readonly alternative: readonly SlotDigest[];
-  readonly rounds: readonly RoundVotes[];
-  readonly decided: readonly [zero: Bitfield, one: Bitfield];
-  readonly commit: { readonly hash: Digest; readonly signature: Uint8Array } | undefined;
-}
-/** Messages sent over gossip. */
-export type ConsensusGossip = ProposeMessage | EchoMessage | CompactEchoMessage | VoteMessage;
-
-export interface DecisionMessage {
-  readonly kind: 'decision';
-  /** Headers that change the roster, from the requested height up to the tip, which is not included. */
-  readonly headers: readonly Certified[];
-  /** The state after the tip. */
-  readonly snapshot: Uint8Array;
-  readonly tip: Certified | undefined;
-  /**
-   * The requested height, and the highest `seq` of the receiver's votes that the sender has there, 0 if none. A PoP
-   * with a restored backup recognizes it by this.
-   */
-  readonly held: readonly [height: number, seq: number];
-}
-/** Messages sent directly from one PoP to another. */
-export type ConsensusDirect =
-  | { readonly kind: 'sync'; readonly height: number }
-  | { readonly kind: 'body-request'; readonly id: Digest }
-  | { readonly kind: 'body'; readonly id: Digest; readonly bytes: Uint8Array }
-  | DecisionMessage
-  | { readonly kind: 'join'; readonly operation: Uint8Array };
-
-export type ConsensusMessage = ConsensusGossip | ConsensusDirect;
-
-const GOSSIP: ReadonlySet<ConsensusMessage['kind']> = new Set(['propose', 'echo', 'compact-echo', 'vote']);
-export const isGossip = (message: ConsensusMessage): message is ConsensusGossip => GOSSIP.has(message.kind);
-
 const height = v.pipe(uint(), v.minValue(1));
 const slot = uint(MAX_ROSTER - 1);
 const signature = bytes(64, 64);
@@ -107,56 +45,106 @@ const slotDigests = rows(v.strictTuple([slot, sha256]), MAX_ROSTER);
 export const certSchema = rows(v.strictTuple([slot, signature]), MAX_ROSTER);
 const certified = v.strictTuple([bytes(MAX_HEADER_BYTES), certSchema]);
 
-const proposeSchema = v.union([
-  v.strictTuple([v.literal(1), height, sha256, uint(MAX_BODY_BYTES), signature]),
-  v.strictTuple([v.literal(1), height, sha256, uint(MAX_BODY_BYTES), signature, bytes(64 * 1024)]),
-]);
-const echoSchema = v.strictTuple([v.literal(2), height, slotDigests]);
-const blockBytes = ECHO_BLOCK_SLOTS / 8;
-const compactSchema = v.strictTuple([
-  v.literal(9),
-  height,
-  rows(
-    v.strictTuple([uint(MAX_ROSTER / ECHO_BLOCK_SLOTS - 1), bytes(blockBytes, blockBytes), sha256]),
-    MAX_ROSTER / ECHO_BLOCK_SLOTS,
-  ),
-]);
-const voteSchema = v.strictTuple([
-  v.literal(3),
-  height,
-  uint(),
-  bits,
-  slotDigests,
-  rows(v.strictTuple([bits, bits, bits, bits]), MAX_ROUNDS),
-  bits,
-  bits,
-  v.nullable(v.strictTuple([sha256, signature])),
-]);
-const syncSchema = v.strictTuple([v.literal(4), height]);
-const bodyRequestSchema = v.strictTuple([v.literal(5), sha256]);
-const bodySchema = v.strictTuple([v.literal(6), sha256, bytes(MAX_BODY_BYTES)]);
-const decisionSchema = v.strictTuple([
-  v.literal(7),
-  rows(certified, MAX_HEADERS),
-  bytes(MAX_SNAPSHOT_BYTES),
-  v.nullable(certified),
-  v.strictTuple([uint(), uint()]),
-]);
-const joinSchema = v.strictTuple([v.literal(8), bytes(MAX_OPERATION_BYTES, 1)]);
-
 /** Maximum size of a gossip message and of a direct one, bytes. */
 const GOSSIP_BYTES = 64 * 1024;
 const DIRECT_BYTES = 16 << 20;
 
-const PROPOSE = messageSpec('PROPOSE', within(GOSSIP_BYTES, proposeSchema));
-const ECHO = messageSpec('ECHO', echoSchema);
-const COMPACT_ECHO = messageSpec('compact ECHO', compactSchema);
-const VOTE = messageSpec('VOTE', within(GOSSIP_BYTES, voteSchema));
-const SYNC = messageSpec('SYNC', syncSchema);
-const BODY_REQUEST = messageSpec('BODY_REQ', bodyRequestSchema);
-const BODY = messageSpec('BODY', bodySchema);
-const DECISION = messageSpec('DECISION', within(DIRECT_BYTES, decisionSchema));
-const JOIN = messageSpec('JOIN', joinSchema);
+const proposal = {
+  code: v.literal(1),
+  height,
+  id: sha256,
+  /** Size of the body, bytes. */
+  length: uint(MAX_BODY_BYTES),
+  signature,
+};
+const withoutBody = ofKind('propose', proposal);
+export type ProposeMessage = Value<typeof withoutBody> & { readonly body: Uint8Array | undefined };
+const propose = converted(
+  oneOf([withoutBody, ofKind('propose', { ...proposal, body: bytes(64 * 1024) })], (one) =>
+    'body' in one && one.body ? 1 : 0,
+  ),
+  (message): ProposeMessage => ({ body: undefined, ...message }),
+  same,
+);
+
+const echo = ofKind('echo', { code: v.literal(2), height, echoes: slotDigests });
+export type EchoMessage = Value<typeof echo>;
+
+/** Slots of one block, counted from its first one, and the SHA-256 of their ids in slot order. */
+export type EchoBlock = readonly [block: number, slots: Bitfield, hash: Digest];
+const BLOCKS = MAX_ROSTER / ECHO_BLOCK_SLOTS;
+const block = v.strictTuple([uint(BLOCKS - 1), bytes(ECHO_BLOCK_SLOTS / 8, ECHO_BLOCK_SLOTS / 8), sha256]);
+const compactEcho = ofKind('compact-echo', { code: v.literal(9), height, blocks: rows(block, BLOCKS) });
+/** An ECHO with digests instead of ids. Receivers resolve it with the PROPOSEs that they have. */
+export type CompactEchoMessage = Value<typeof compactEcho>;
+
+const voteRow = ofKind('vote', {
+  code: v.literal(3),
+  height,
+  /** Rises with each message that has new votes. */
+  seq: uint(),
+  /** READY for the id in the sender's ECHO. */
+  ready: bits,
+  /** READY for another id. */
+  alternative: slotDigests,
+  rounds: rows(v.strictTuple([bits, bits, bits, bits]), MAX_ROUNDS),
+  zero: bits,
+  one: bits,
+  commit: orUndefined(record({ hash: sha256, signature })),
+});
+export interface VoteMessage extends Omit<Value<typeof voteRow>, 'zero' | 'one'> {
+  readonly decided: readonly [zero: Bitfield, one: Bitfield];
+}
+const vote = converted(
+  voteRow,
+  ({ zero, one, ...message }): VoteMessage => ({ ...message, decided: [zero, one] }),
+  (message) => ({ ...message, zero: message.decided[0], one: message.decided[1] }),
+);
+
+const sync = ofKind('sync', { code: v.literal(4), height });
+const bodyRequest = ofKind('body-request', { code: v.literal(5), id: sha256 });
+const body = ofKind('body', { code: v.literal(6), id: sha256, bytes: bytes(MAX_BODY_BYTES) });
+const join = ofKind('join', { code: v.literal(8), operation: bytes(MAX_OPERATION_BYTES, 1) });
+
+const decision = ofKind('decision', {
+  code: v.literal(7),
+  /** Headers that change the roster, from the requested height up to the tip, which is not included. */
+  headers: rows(certified, MAX_HEADERS),
+  /** The state after the tip. */
+  snapshot: bytes(MAX_SNAPSHOT_BYTES),
+  tip: orUndefined(certified),
+  /**
+   * The requested height, and the highest `seq` of the receiver's votes that the sender has there, 0 if none. A PoP
+   * with a restored backup recognizes it by this.
+   */
+  held: v.strictTuple([uint(), uint()]),
+});
+export type DecisionMessage = Value<typeof decision>;
+
+/** Messages sent over gossip. */
+export type ConsensusGossip = ProposeMessage | EchoMessage | CompactEchoMessage | VoteMessage;
+/** Messages sent directly from one PoP to another. */
+export type ConsensusDirect = Value<
+  typeof sync | typeof bodyRequest | typeof body | typeof decision | typeof join
+>;
+export type ConsensusMessage = ConsensusGossip | ConsensusDirect;
+
+const GOSSIP: ReadonlySet<ConsensusMessage['kind']> = new Set(['propose', 'echo', 'compact-echo', 'vote']);
+export const isGossip = (message: ConsensusMessage): message is ConsensusGossip => GOSSIP.has(message.kind);
+
+/** In the order of their codes, from 1. Each has its own limits, which apply before it is decoded. */
+const CODECS: Readonly<Record<ConsensusMessage['kind'], Codec<ConsensusMessage>>> = {
+  propose: messageCodec('PROPOSE', within(GOSSIP_BYTES, propose)),
+  echo: messageCodec('ECHO', echo),
+  vote: messageCodec('VOTE', within(GOSSIP_BYTES, vote)),
+  sync: messageCodec('SYNC', sync),
+  'body-request': messageCodec('BODY_REQ', bodyRequest),
+  body: messageCodec('BODY', body),
+  decision: messageCodec('DECISION', within(DIRECT_BYTES, decision)),
+  join: messageCodec('JOIN', join),
+  'compact-echo': messageCodec('compact ECHO', compactEcho),
+};
+const BY_CODE = [undefined, ...Object.values(CODECS)];
 
 /** Proposals and votes. They are opaque here because the planner's thread decodes them. */
 export const CONSENSUS_TOPIC = gossipTopic({
@@ -175,74 +163,14 @@ export const CONSENSUS_PROTOCOL = streamProtocol({
   reply: opaque(0),
 });
 
-const raw = (id: Digest): Uint8Array => Buffer.from(id, 'hex');
-const rawPairs = (pairs: readonly SlotDigest[]) => pairs.map(([at, id]) => [at, raw(id)]);
-
-export function encodeConsensus(message: ConsensusMessage): Uint8Array {
-  switch (message.kind) {
-    case 'propose': {
-      const { height: h, id, length, signature: sig, body } = message;
-      return encode(body ? [1, h, raw(id), length, sig, body] : [1, h, raw(id), length, sig]);
-    }
-    case 'echo':
-      return encode([2, message.height, rawPairs(message.echoes)]);
-    case 'compact-echo':
-      return encode([9, message.height, message.blocks.map(([at, slots, hash]) => [at, slots, raw(hash)])]);
-    case 'vote': {
-      const { height: h, seq, ready, alternative, rounds, decided, commit } = message;
-      const signed = commit ? [raw(commit.hash), commit.signature] : null;
-      return encode([3, h, seq, ready, rawPairs(alternative), rounds, decided[0], decided[1], signed]);
-    }
-    case 'sync':
-      return encode([4, message.height]);
-    case 'body-request':
-      return encode([5, raw(message.id)]);
-    case 'body':
-      return encode([6, raw(message.id), message.bytes]);
-    case 'decision':
-      return encode([7, message.headers, message.snapshot, message.tip ?? null, message.held]);
-    case 'join':
-      return encode([8, message.operation]);
-  }
-}
+export const encodeConsensus = (message: ConsensusMessage): Uint8Array =>
+  CODECS[message.kind].encode(message);
 
 /** Throws `WIRE_*`. */
 export function decodeConsensus(data: Uint8Array): ConsensusMessage {
-  // MessagePack encodes an array of fewer than 16 elements as 0x90 + length. The first element is the kind.
+  // MessagePack encodes an array of fewer than 16 elements as 0x90 + length. The first element is the code.
   if ((data[0] ?? 0) >> 4 !== 9) throw new PresageError('WIRE_SCHEMA', 'consensus: not a message');
-  switch (data[1]) {
-    case 1: {
-      const [, h, id, length, sig, body] = decode(data, PROPOSE);
-      return { kind: 'propose', height: h, id, length, signature: sig, body };
-    }
-    case 2: {
-      const [, h, echoes] = decode(data, ECHO);
-      return { kind: 'echo', height: h, echoes };
-    }
-    case 3: {
-      const [, h, seq, ready, alternative, rounds, zero, one, signed] = decode(data, VOTE);
-      const commit = signed ? { hash: signed[0], signature: signed[1] } : undefined;
-      return { kind: 'vote', height: h, seq, ready, alternative, rounds, decided: [zero, one], commit };
-    }
-    case 4:
-      return { kind: 'sync', height: decode(data, SYNC)[1] };
-    case 5:
-      return { kind: 'body-request', id: decode(data, BODY_REQUEST)[1] };
-    case 6: {
-      const [, id, body] = decode(data, BODY);
-      return { kind: 'body', id, bytes: body };
-    }
-    case 7: {
-      const [, headers, snapshot, tip, held] = decode(data, DECISION);
-      return { kind: 'decision', headers, snapshot, tip: tip ?? undefined, held };
-    }
-    case 8:
-      return { kind: 'join', operation: decode(data, JOIN)[1] };
-    case 9: {
-      const [, h, blocks] = decode(data, COMPACT_ECHO);
-      return { kind: 'compact-echo', height: h, blocks };
-    }
-    default:
-      throw new PresageError('WIRE_SCHEMA', 'consensus: unknown kind of message');
-  }
+  const codec = BY_CODE[data[1] ?? 0];
+  if (!codec) throw new PresageError('WIRE_SCHEMA', 'consensus: unknown kind of message');
+  return codec.decode(data);
 }

@@ -8,6 +8,8 @@ import { PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
 import { byBytes, quotient } from '../../core/math/integers.ts';
 import { decode, encode } from '../../core/wire/codec.ts';
+import { variants } from '../../core/wire/fields.ts';
+import { converted, pack, type Value } from '../../core/wire/packing.ts';
 import { bytes, popId, sha256, uint } from '../../core/wire/schemas.ts';
 import { proposeStatement } from '../agreement/header.ts';
 import { OPERATION_BYTES } from './proposal.ts';
@@ -56,81 +58,55 @@ export interface ClusterTrust {
 export const chainIdOf = ({ genesis, generation }: Pick<ClusterTrust, 'genesis' | 'generation'>): Genesis =>
   generation?.id ?? genesis;
 
-export type RosterOperation =
+const document = bytes(OPERATION_BYTES, 1);
+const signature = bytes(64, 64);
+const signedId = v.strictTuple([sha256, signature]);
+
+const operationRow = variants('kind', {
   /** The certificate of a new PoP, or a new certificate of a member. */
-  | { readonly kind: 'join'; readonly certificate: Uint8Array }
+  join: { code: v.literal(1), certificate: document },
   /** Signed by the PoP that leaves; valid at heights `from` to `to`. */
-  | {
-      readonly kind: 'leave';
-      readonly pop: PopId;
-      readonly from: number;
-      readonly to: number;
-      readonly signature: Uint8Array;
-    }
+  leave: { code: v.literal(2), pop: popId, from: uint(), to: uint(), signature },
   /** The operator's list of revocations. */
-  | { readonly kind: 'ban'; readonly revocations: Uint8Array }
+  ban: { code: v.literal(3), revocations: document },
   /** The operator's terms of a charter. They contain the hash by which PoPs request the document. */
-  | { readonly kind: 'charter'; readonly terms: Uint8Array }
+  charter: { code: v.literal(4), terms: bytes(TERMS_BYTES, 1) },
   /** SHA-256 and signature of two proposals that one PoP signed for one height. */
+  evidence: { code: v.literal(5), pop: popId, height: uint(), first: signedId, second: signedId },
+});
+type Row = Value<typeof operationRow>;
+type Signed = Value<typeof signedId>;
+
+export type RosterOperation =
+  | Exclude<Row, { kind: 'evidence' }>
   | {
       readonly kind: 'evidence';
       readonly pop: PopId;
       readonly height: number;
       readonly proposals: readonly [Signed, Signed];
     };
-type Signed = readonly [id: string, signature: Uint8Array];
 
-const document = bytes(OPERATION_BYTES, 1);
-const signature = bytes(64, 64);
-const schema = v.union([
-  v.strictTuple([v.literal(1), document]),
-  v.strictTuple([v.literal(2), popId, uint(), uint(), signature]),
-  v.strictTuple([v.literal(3), document]),
-  v.strictTuple([v.literal(4), bytes(TERMS_BYTES, 1)]),
-  v.strictTuple([
-    v.literal(5),
-    popId,
-    uint(),
-    v.strictTuple([sha256, signature]),
-    v.strictTuple([sha256, signature]),
-  ]),
-]);
-const raw = (hex: string): Uint8Array => new Uint8Array(Buffer.from(hex, 'hex'));
+const schema = converted(
+  operationRow,
+  (row): RosterOperation => {
+    if (row.kind !== 'evidence') return row;
+    const { first, second, ...evidence } = row;
+    return { ...evidence, proposals: [first, second] };
+  },
+  (one) => (one.kind === 'evidence' ? { ...one, first: one.proposals[0], second: one.proposals[1] } : one),
+);
 
-export function encodeOperation(operation: RosterOperation): Uint8Array {
-  switch (operation.kind) {
-    case 'join':
-      return encode([1, operation.certificate]);
-    case 'leave':
-      return encode([2, operation.pop, operation.from, operation.to, operation.signature]);
-    case 'ban':
-      return encode([3, operation.revocations]);
-    case 'charter':
-      return encode([4, operation.terms]);
-    case 'evidence': {
-      const [one, other] = operation.proposals.map(([digest, sig]) => [raw(digest), sig]);
-      return encode([5, operation.pop, operation.height, one, other]);
-    }
-  }
-}
+export const encodeOperation = (operation: RosterOperation): Uint8Array => encode(pack(schema, operation));
 
 /** Throws `WIRE_*`. */
-export function decodeOperation(encoded: Uint8Array): RosterOperation {
-  const spec = { name: 'operation', maxBytes: OPERATION_BYTES, depth: 2, elements: 12, schema };
-  const row = decode(encoded, spec);
-  switch (row[0]) {
-    case 1:
-      return { kind: 'join', certificate: row[1] };
-    case 2:
-      return { kind: 'leave', pop: row[1], from: row[2], to: row[3], signature: row[4] };
-    case 3:
-      return { kind: 'ban', revocations: row[1] };
-    case 4:
-      return { kind: 'charter', terms: row[1] };
-    case 5:
-      return { kind: 'evidence', pop: row[1], height: row[2], proposals: [row[3], row[4]] };
-  }
-}
+export const decodeOperation = (encoded: Uint8Array): RosterOperation =>
+  decode(encoded, {
+    name: 'operation',
+    maxBytes: OPERATION_BYTES,
+    depth: 2,
+    elements: 12,
+    schema,
+  });
 
 /** The bytes that a PoP signs to leave at heights `from` to `to`. */
 export function leaveStatement(genesis: Genesis, from: number, to: number): Uint8Array {

@@ -31,6 +31,12 @@ type Named<F extends Fields> = Flat<
 /** An object that travels as the array of its fields. A `v.literal` is a constant on the wire, and not part of the object. */
 export const record = <F extends Fields>(fields: F): Wire<Named<F>> => recordWith(fields, {});
 
+/** Like `record`, but each object also has the property `kind`, which is not sent. */
+export const ofKind = <K extends string, F extends Fields>(
+  kind: K,
+  fields: F,
+): Wire<Flat<{ readonly kind: K } & Named<F>>> => recordWith(fields, { kind });
+
 /** `implied` has properties that each decoded object gets, but that are not sent. */
 function recordWith<T>(fields: Fields, implied: object): Wire<T> {
   const columns = Object.entries(fields).map(([name, schema]) => ({
