@@ -1,3 +1,4 @@
+import * as v from 'valibot';
 import { gossipTopic } from '../core/ports/gossip.ts';
 import { streamProtocol } from '../core/ports/streams.ts';
 import { messageCodec } from '../core/wire/codec.ts';
@@ -37,16 +38,6 @@ export const CANCELLATION_PROTOCOL = streamProtocol({
   name: 'cancellation',
   id: '/presage/cancellation/1',
   concurrency: 4,
-  request: messageCodec(
-    'cancellation',
-    v.strictTuple([key16]),
-    (key: Key16) => [idBytes(key)],
-    ([key]): Key16 => key,
-  ),
-  reply: messageCodec(
-    'cancellation reply',
-    v.strictTuple([v.boolean()]),
-    (wasOwn: boolean) => [wasOwn],
-    ([wasOwn]) => wasOwn,
-  ),
+  request: messageCodec('cancellation', boxed(key16)),
+  reply: messageCodec('cancellation reply', boxed(v.boolean())),
 });
