@@ -1,5 +1,5 @@
 import { canarySites, changedSites, hasNewRoutes } from '../../../protocol/admin/canary/canary-sites.ts';
-import { effectOf, reportedEffect, sumOfEffects } from '../../../protocol/admin/canary/effect.ts';
+import { reportedEffect, sumOfEffects } from '../../../protocol/admin/canary/effect.ts';
 import type { CanaryReport, Effect, Preview } from '../../../protocol/admin/canary/reports.ts';
 import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
 import { judge, type SiteFigures, sumOfFigures } from '../../../protocol/admin/canary/verdict.ts';
@@ -9,6 +9,7 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
+import { effectOf } from '../rehearsal/effect.ts';
 import { type CountedResponses, PERIOD_MS, RecentCounts } from './recent-counts.ts';
 
 // The canary of `presage apply`. A signed charter (the cluster's configuration) spreads to all PoPs, so a mistake in it

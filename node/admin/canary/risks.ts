@@ -1,13 +1,16 @@
 import { removedHosts } from '../../../protocol/admin/canary/canary-sites.ts';
-import { effectOf, shareOf } from '../../../protocol/admin/canary/effect.ts';
+import { shareOf } from '../../../protocol/admin/canary/effect.ts';
 import type { Effect, Preview } from '../../../protocol/admin/canary/reports.ts';
 import { ORIGINS_MAX } from '../../../protocol/admin/canary/reports.ts';
 import { type SampledRequest, testsHiddenValue } from '../../../protocol/admin/canary/sample.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Rule } from '../../../protocol/cluster/charter/rule.ts';
+import { CONDITIONS } from '../../../protocol/cluster/charter/rule.ts';
+import { SETTING_NAMES, type SettingName } from '../../../protocol/cluster/charter/rule-settings.ts';
 import { rulesOf } from '../../../protocol/sites/effective-rules.ts';
 import { routesOf } from '../../../protocol/sites/origins.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
+import { effectOf } from '../rehearsal/effect.ts';
 
 /** Shares of a site's requests from which new errors, and a new bypass of cacheable ones, need `--force`. */
 const ERRORS_SHARE = 0.1;
@@ -16,6 +19,35 @@ const BYPASS_SHARE = 0.5;
 const REDIRECTS_SHARE = 0.5;
 /** Stands for any URL of a site without recent requests. */
 const ANY_PATH = '/any/path';
+
+/**
+ * The keys of rules whose effect admission, the store or the origin shows in a rehearsal. `rate` has a warning of its own.
+ * A change of any other key needs a canary, so a key that is added later is safe without an entry here.
+ */
+const REHEARSED: ReadonlySet<SettingName> = new Set([
+  'respond',
+  'location',
+  'body',
+  'bypass',
+  'cors',
+  'authorize',
+  'rate',
+  'responseHeaders',
+  'lifetime',
+  'maxLifetime',
+  'ignore',
+  'key',
+  'harmlessHeaders',
+  'origin',
+  'originHost',
+  'originTls',
+  'originTimeout',
+  'originAuth',
+  'follow',
+  'rewrite',
+  'requestHeaders',
+  'clientAddress',
+]);
 
 export interface Assessment {
   /** Why the change needs `--force`. */
@@ -67,6 +99,9 @@ export function assess(
     }
     if (shareOf(effect, site.id, 'redirect') >= REDIRECTS_SHARE)
       warnings.push(`most requests to ${site.id} would get a new redirect`);
+    for (const key of SETTING_NAMES)
+      if (known && !REHEARSED.has(key) && usesOf(known, key) !== usesOf(site, key))
+        warnings.push(`\`${key}\` of ${site.id} changes, and no rehearsal tests that key`);
     const earlier = new Set(
       (known ? rulesOf(known) : []).filter(whyUnpredictable).map((rule) => JSON.stringify(rule)),
     );
@@ -77,6 +112,14 @@ export function assess(
   }
   return { risks: [...new Set(risks)], warnings: [...new Set(warnings)] };
 }
+
+/** Returns a text that changes if a site gives `key` another value for any request. */
+const usesOf = (site: Site, key: SettingName): string =>
+  JSON.stringify(
+    rulesOf(site)
+      .filter((rule) => key in rule)
+      .map((rule) => [rule[key], rule.ignoreCase, ...CONDITIONS.map((condition) => rule[condition])]),
+  );
 
 function whyUnpredictable(rule: Rule): string | undefined {
   if (rule.rate) return 'limits a rate, so only the canary shows how many requests get 429';

@@ -1,5 +1,5 @@
-import type { Treatment } from '../../../protocol/admin/canary/treatment.ts';
 import type { Play } from '../../../protocol/admin/rehearsal/known-urls.ts';
+import type { Treatment } from '../../../protocol/admin/rehearsal/rule-harms.ts';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { key16Of } from '../../../protocol/core/ids.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';

@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
-import { HOPS_MAX, redirected, treatmentOf, urlOf } from '../../../protocol/admin/canary/treatment.ts';
 import { type CheckSample, Noise } from '../../../protocol/admin/checks/noise.ts';
 import type { Play } from '../../../protocol/admin/rehearsal/known-urls.ts';
+import { urlOf } from '../../../protocol/admin/rehearsal/known-urls.ts';
 import type { Harm } from '../../../protocol/admin/rehearsal/report.ts';
 import { resultOf, type Scene } from '../../../protocol/admin/rehearsal/rule-harms.ts';
 import { fingerprintOf } from '../../../protocol/core/fingerprint.ts';
@@ -9,6 +9,7 @@ import { UNAVAILABLE } from '../../../protocol/core/origin-statuses.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
 import type { OriginRequest } from '../../http/origins/origin.ts';
 import { firstOf } from '../../http/semantics/fields.ts';
+import { HOPS_MAX, redirected, treatmentOf } from './dry-run.ts';
 import { type Answer, type OriginAnswers, originRequestOf, RESPONSE_MS } from './origin-answers.ts';
 
 /** Parameters of campaigns, which pages repeat in their links without depending on them. */

@@ -1,7 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
-import { redirected, treatmentOf, urlOf } from '../../../protocol/admin/canary/treatment.ts';
 import { ANY, derivedRequests, requestFor } from '../../../protocol/admin/rehearsal/derived-requests.ts';
-import { type Play, shapeOf } from '../../../protocol/admin/rehearsal/known-urls.ts';
+import { type Play, shapeOf, urlOf } from '../../../protocol/admin/rehearsal/known-urls.ts';
 import {
   type CacheEffect,
   type Finding,
@@ -24,6 +23,7 @@ import { StoredResponse } from '../../http/cache/stored-response.ts';
 import type { Edge } from '../../http/edge.ts';
 import type { OriginClient } from '../../http/origins/origin.ts';
 import type { Store } from '../../storage/storage.ts';
+import { redirected, treatmentOf } from './dry-run.ts';
 import { dnsHarms, popHarms } from './entrance-harms.ts';
 import { type Entrances, namedHostsOf } from './entrances.ts';
 import { OriginAnswers, originRequestOf, PER_SITE, wayOf } from './origin-answers.ts';
@@ -226,15 +226,9 @@ class Run {
   }
 
   #sceneOf(change: SiteChange, play: Play): Scene | undefined {
-    try {
-      const [old, next] = [treatmentOf(this.#before, play), treatmentOf(this.#after, play)];
-      if (old.site !== change.old) return undefined;
-      return { play, change, old, next, isStorable: isShared(play, next, this.#deps.clock.now()) };
-    } catch (error) {
-      // No charter serves a malformed request.
-      if (error instanceof PresageError) return undefined;
-      throw error;
-    }
+    const [old, next] = [treatmentOf(this.#before, play), treatmentOf(this.#after, play)];
+    if (old.site !== change.old) return undefined;
+    return { play, change, old, next, isStorable: isShared(play, next, this.#deps.clock.now()) };
   }
 
   /** Returns what to ask the origin about a request, if anything. */

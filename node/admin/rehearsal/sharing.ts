@@ -1,7 +1,6 @@
-import type { Treatment } from '../../../protocol/admin/canary/treatment.ts';
 import type { Play } from '../../../protocol/admin/rehearsal/known-urls.ts';
 import type { Harm } from '../../../protocol/admin/rehearsal/report.ts';
-import type { Scene } from '../../../protocol/admin/rehearsal/rule-harms.ts';
+import type { Scene, Treatment } from '../../../protocol/admin/rehearsal/rule-harms.ts';
 import { ruleOf } from '../../http/cache/stored-response.ts';
 import { cacheControlOf } from '../../http/semantics/cache-control.ts';
 import { cachePolicyOf } from '../../http/semantics/cache-policy.ts';

@@ -1,4 +1,4 @@
-import { effectOf, sumOfEffects } from '../../../protocol/admin/canary/effect.ts';
+import { sumOfEffects } from '../../../protocol/admin/canary/effect.ts';
 import type { Preview } from '../../../protocol/admin/canary/reports.ts';
 import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
 import { endOf, objectionTo } from '../../../protocol/admin/operator/authority.ts';
@@ -19,6 +19,7 @@ import { coded, codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { type Difference, differencesOf } from '../../admin/canary/difference.ts';
 import { planOf } from '../../admin/canary/plan.ts';
+import { effectOf } from '../../admin/rehearsal/effect.ts';
 import { type Answer, type ClusterLink, NO_REPLY, type Replied, replied } from '../../p2p/operator/link.ts';
 import { renewDue } from '../../p2p/operator/renewal.ts';
 import type { FoundPop } from '../../p2p/operator/survey.ts';

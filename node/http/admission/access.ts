@@ -35,7 +35,7 @@ const TOKEN_FAULTS: Record<Exclude<TokenFault, 'outside'>, string> = {
  */
 export function admitPrivate(
   { request, resolved }: ResolvedRequest,
-  audience: OwnAudience,
+  audience: Pick<OwnAudience, 'allowsSelf'>,
   now: number,
 ): void {
   const { site, key } = resolved;

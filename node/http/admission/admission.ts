@@ -56,10 +56,14 @@ export interface AdmissionOptions {
 }
 
 export interface AdmissionDeps {
-  readonly clock: Clock;
-  readonly clients: Clients;
-  readonly resolver: Resolver;
-  readonly rates: RuleRates;
+  readonly clock: Pick<Clock, 'now'>;
+  readonly clients: Pick<Clients, 'ofConnection' | 'behind'>;
+  readonly resolver: Pick<Resolver, 'resolve'>;
+  readonly rates: Pick<RuleRates, 'ticketFor'>;
+  /** Default: the sites that allow the name of this PoP. */
+  readonly audience?: Pick<OwnAudience, 'allowsSelf'>;
+  /** Set by a rehearsal whose request stands for one with a valid signature or token. */
+  readonly hasAccess?: boolean;
   /** Tells probes why this PoP should get no new clients. */
   whyNotReady(): string | undefined;
   readonly challengeResponse?: ChallengeResponse;
@@ -71,13 +75,13 @@ export interface AdmissionDeps {
 
 /** Decides which requests the edge serves. */
 export class Admission {
-  readonly #audience: OwnAudience;
+  readonly #audience: Pick<OwnAudience, 'allowsSelf'>;
   readonly #deps: AdmissionDeps;
   readonly #harmless: Harmless;
   readonly #ownEntry: RegExp;
 
   constructor(options: AdmissionOptions, deps: AdmissionDeps) {
-    this.#audience = new OwnAudience(options.name);
+    this.#audience = deps.audience ?? new OwnAudience(options.name);
     this.#deps = deps;
     this.#harmless = harmlessHeaders(options.harmlessHeaders);
     this.#ownEntry = ownEntryPattern(options.via);
@@ -137,7 +141,11 @@ export class Admission {
     };
     requireHttps(admitted);
     // A preflight has no credentials, and `cors` answers it without the origin.
-    if (resolved.site.private && !(resolved.effectiveRules.settings.cors && isPreflight(request)))
+    if (
+      resolved.site.private &&
+      !this.#deps.hasAccess &&
+      !(resolved.effectiveRules.settings.cors && isPreflight(request))
+    )
       admitPrivate(admitted, this.#audience, at ?? this.#deps.clock.now());
     if (resolved.isAmbiguous)
       checkReadings(resolved.site, resolved.name, resolved.path, ruledRequest(admitted));
@@ -172,7 +180,7 @@ export const ruledRequest = ({
 });
 
 /** Evaluates the request conditions, and then removes from the request what the origin must not get. */
-function withRules(admitted: Admitted, rates: RuleRates): Admitted {
+function withRules(admitted: Admitted, rates: AdmissionDeps['rates']): Admitted {
   const { kind, client, request, resolved, bypass: usual, signIn } = admitted;
   const { effectiveRules } = resolved;
   const ruled = ruledRequest(admitted);

@@ -25,15 +25,16 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
   CANCELLED: 503,
 };
 
-/** Returns the reply to a request that the PoP has refused or could not serve. */
-export function refusalReply(error: PresageError, pop: string, tlsPort: number | undefined): Reply {
+/** Returns the response to a request that the PoP has refused or could not serve. */
+export function refusalResponse(error: PresageError, pop: string, tlsPort?: number): OwnResponse {
   const { status } = error.data;
-  const response =
-    error.code === 'HTTP_INSECURE'
-      ? redirectToHttps(error, tlsPort)
-      : problemOf(error, pop, typeof status === 'number' ? status : undefined);
-  return ownReply(response, { kind: 'none', error: error.code });
+  return error.code === 'HTTP_INSECURE'
+    ? redirectToHttps(error, tlsPort)
+    : problemOf(error, pop, typeof status === 'number' ? status : undefined);
 }
+
+export const refusalReply = (error: PresageError, pop: string, tlsPort: number | undefined): Reply =>
+  ownReply(refusalResponse(error, pop, tlsPort), { kind: 'none', error: error.code });
 
 /** Whether only the cache has failed, so that the origin can still serve the client. */
 export const isOfCache = ({ code }: PresageError): boolean => /^(?:CONTENT|STORE)_/.test(code);

@@ -5,7 +5,6 @@ import { queryOf } from '../../sites/actions.ts';
 import { withoutQuery } from '../../sites/effective-rules.ts';
 import { patternOf } from '../advice/path-pattern.ts';
 import { type SampledRequest, withoutSecrets } from '../canary/sample.ts';
-import type { ClientRequest } from '../canary/treatment.ts';
 
 /** Maximum number of requests of one kind for a site, and for all sites together. */
 const KIND_MAX = 48;
@@ -22,7 +21,9 @@ const KINDS = ['shareable', 'unshareable', 'refused'] as const;
 type Fields = readonly (readonly [name: string, value: string])[];
 
 /** A request of a rehearsal. */
-export interface Play extends SampledRequest, ClientRequest {
+export interface Play extends SampledRequest {
+  /** Whether it stands for a client that passes all guards of the rules. */
+  readonly isWelcome?: boolean;
   /** Whether any client may have its response. Only then is the target whole, and may be fetched. */
   readonly isShareable?: boolean;
   /** What the origin has said about sharing the response. */
@@ -30,6 +31,9 @@ export interface Play extends SampledRequest, ClientRequest {
   /** Set if no client has sent it. Says what it has besides its URL, such as `with the cookie session`. */
   readonly derived?: string;
 }
+
+export const urlOf = ({ secure, host, target }: Play): string =>
+  `${secure ? 'https' : 'http'}://${host}${target}`;
 
 /** Returns a text that is equal for similar requests. */
 export function shapeOf({ method, host, target }: Play): string {

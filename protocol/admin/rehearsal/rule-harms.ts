@@ -1,10 +1,12 @@
 import { isDeepStrictEqual } from 'node:util';
+import type { Site } from '../../cluster/charter/charter.ts';
 import { CONDITIONS, type Rule, SITE_RULE } from '../../cluster/charter/rule.ts';
+import type { ResourceKey } from '../../core/ids.ts';
+import type { Action } from '../../sites/actions.ts';
 import { isAboutClient, pairOf } from '../../sites/conditions.ts';
 import { allowedOrigin } from '../../sites/cors.ts';
-import { deciderOf } from '../../sites/effective-rules.ts';
+import { deciderOf, type EffectiveRules } from '../../sites/effective-rules.ts';
 import { covers, listed, patternOf } from '../../sites/patterns.ts';
-import type { Treatment } from '../canary/treatment.ts';
 import type { Play } from './known-urls.ts';
 import type { Harm } from './report.ts';
 import type { SiteChange } from './site-change.ts';
@@ -14,6 +16,24 @@ import type { SiteChange } from './site-change.ts';
 /** Headers without which a browser refuses a response, or protects its user less. */
 const RELIED_ON =
   /^(?:strict-transport-security|content-security-policy|x-frame-options|x-content-type-options)$/;
+
+/** What the admission of a PoP does with a request under one charter. */
+export interface Treatment {
+  readonly site: Site | undefined;
+  readonly rules: EffectiveRules;
+  readonly action?: Action;
+  /** Set if the PoP responds itself. */
+  readonly status?: number;
+  readonly location?: string | undefined;
+  /** The rule that responds or bypasses, or else the one that chooses the origin. */
+  readonly rule?: string | undefined;
+  readonly isBypassed?: boolean;
+  /** These two are set if the response comes from the origin. A bypass has the whole query in its key. */
+  readonly origins?: readonly string[];
+  readonly key?: ResourceKey;
+  /** Equal for two charters if they can use the same stored response. */
+  readonly stored?: readonly unknown[];
+}
 
 /** One request under both versions of its site. */
 export interface Scene {

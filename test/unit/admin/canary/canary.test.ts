@@ -2,10 +2,11 @@ import { generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { Canary, HOLD_MS } from '../../../../node/admin/canary/canary.ts';
 import { differencesOf } from '../../../../node/admin/canary/difference.ts';
+import { NO_PREVIEW } from '../../../../node/admin/canary/plan.ts';
 import { assess } from '../../../../node/admin/canary/risks.ts';
+import { effectOf } from '../../../../node/admin/rehearsal/effect.ts';
 import { charterFromToml } from '../../../../node/cluster/charter-toml.ts';
 import { standaloneGenesis } from '../../../../node/cluster/standalone.ts';
-import { effectOf } from '../../../../protocol/admin/canary/effect.ts';
 import { RequestSample } from '../../../../protocol/admin/canary/sample.ts';
 import { ResponseCounts } from '../../../../protocol/admin/monitoring/response-counts.ts';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
@@ -34,6 +35,10 @@ describe('The risks of a change', () => {
     ['would get an error', charter('rules = [{ respond = 403 }]')],
     ['in a loop', charter('rules = [{ path = ["/*"], respond = 301, location = "https://img.test/$1" }]')],
     ['would bypass it', charter('bypass = true')],
+    [
+      'would get an error',
+      charter(`private = true\naccessKeys = [{ id = "k", secret = "${'ab'.repeat(32)}" }]`),
+    ],
     ['the host img.test is removed', charter('', '"www.test"')],
     ['no site remains', { sites: [] }],
   ])('include "%s", with and without traffic', (words, after) => {
@@ -46,6 +51,28 @@ describe('The risks of a change', () => {
     const preview = { effect: effectOf(new Sites(BEFORE), new Sites({ sites }), []), unreachable: [] };
     expect(assess(BEFORE.sites, sites, preview).warnings).toEqual([expect.stringContaining('429')]);
     expect(assess(sites, sites, preview).warnings).toEqual([]);
+  });
+
+  it('come with a warning, and so with a canary, for a key that no rehearsal tests', () => {
+    const { sites } = charter('compress = false');
+    const warningsOf = (before: readonly Site[], after: readonly Site[]) =>
+      assess(before, after, NO_PREVIEW).warnings;
+    expect(warningsOf(BEFORE.sites, sites)).toEqual([expect.stringContaining('`compress` of www')]);
+    expect(warningsOf(sites, BEFORE.sites)).toHaveLength(1);
+    expect(warningsOf(sites, charter('compress = false\nlifetime = "1h"').sites)).toEqual([]);
+  });
+
+  it('include what only admission refuses, such as an ambiguous path beside a new guard', () => {
+    const guarded = new Sites(charter('rules = [{ path = ["/admin/*"], respond = 403 }]'));
+    const sample = [{ ...request, target: '/a/..%2fb', status: 200, isCacheable: false, weight: 1 }];
+    expect(effectOf(new Sites(BEFORE), guarded, sample).shifts).toMatchObject([{ kind: 'error', to: '400' }]);
+  });
+
+  it('are found for a kept request whose headers have lost their values', () => {
+    const raw = ['host', '', 'transfer-encoding', '', 'content-length', '', 'authorization', '', 'via', ''];
+    const sample = [{ ...request, method: 'POST', raw, status: 200, isCacheable: false, weight: 1 }];
+    const { shifts } = effectOf(new Sites(BEFORE), new Sites(charter('rules = [{ respond = 403 }]')), sample);
+    expect(shifts).toMatchObject([{ site: 'www', kind: 'error', from: '200', to: '403' }]);
   });
 
   it('are none for a redirect that ends', () => {
