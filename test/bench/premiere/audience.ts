@@ -112,8 +112,8 @@ export async function playAudience(scene: Scene, seed: number, endMs: number): P
 }
 
 /** Returns the access log of the days before `now`, Unix ms. Each day had its own articles. */
-export function oldLog(seed: number, now: number): string {
-  const random = seededRandom(seed + 2_000);
+export function oldLog(now: number): string {
+  const random = seededRandom(0);
   const visits = arrivals(random, VISITS_PER_SECOND / LOGS.sampled, (LOGS.days * DAY_MS) / 1000);
   const rows = visits.toReversed().flatMap((agoMs, visit) => {
     const [time, client] = [Math.round(now - agoMs), clientAddress(below(random, POPS), visit)];

@@ -11,7 +11,7 @@ export interface Task {
   readonly until: Phase;
   /** Further TOML for each site of Presage. */
   readonly site: string;
-  readonly out: string | undefined;
+  readonly out: string;
 }
 
 /** What all servers of a contender have used in one phase. */

@@ -1,6 +1,7 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { table } from '../../../node/platform/terminal.ts';
+import { scratch } from '../../e2e/daemon.ts';
 import { installed } from '../../support/programs.ts';
 import type { BenchOptions, BenchResult } from '../bench.ts';
 import { say } from '../processes.ts';
@@ -19,19 +20,19 @@ export const FLAGS = {
   seeds: 'One run for each, such as 1,2,3. The figures are their means. Default: 1.',
   until: `The last phase that is played: ${PHASES.slice(1).join(', ')}. Default: rule.`,
   site: `Further TOML for each site of Presage, such as 'shield = "home"'.`,
-  out: 'Directory for every request, and for the logs of the servers. Runs that it already has are not repeated.',
+  out: 'Directory for every request, the logs of the servers, and the installed cluster (2.5 GB). Runs that it already has are not repeated.',
 };
 
 const FIELDS = Object.keys(COLUMNS) as (keyof Figures)[];
 
 async function play(task: Task): Promise<Run> {
-  const file = task.out && join(task.out, `${task.contender}-${task.seed}.json`);
-  const earlier: Run | undefined = file && existsSync(file) && JSON.parse(readFileSync(file, 'utf8'));
+  const file = join(task.out, `${task.contender}-${task.seed}.json`);
+  const earlier: Run | undefined = existsSync(file) && JSON.parse(readFileSync(file, 'utf8'));
   if (earlier && earlier.costs.length > PHASES.indexOf(task.until)) return earlier;
   say(`${task.contender}, seed ${task.seed}`);
   const played = await runIsolated<Task, Run>(join(import.meta.dirname, 'track.ts'), task);
   say(`  the emptiest store has ${played.stored} files`);
-  if (file) writeFileSync(file, JSON.stringify(played));
+  writeFileSync(file, JSON.stringify(played));
   return played;
 }
 
@@ -45,14 +46,15 @@ export async function run({ json, cases, flags }: BenchOptions): Promise<BenchRe
   const unknown = contenders.find((name) => !Object.hasOwn(CONTENDERS, name));
   if (unknown)
     throw new Error(`unknown contender ${unknown}; choose from ${Object.keys(CONTENDERS).join(', ')}`);
-  const { seeds = '1', site = '', out } = flags;
+  const { seeds = '1', site = '' } = flags;
   if (!/^\d+(,\d+)*$/.test(seeds)) throw new Error(`--seeds ${seeds}: expected numbers, such as 1,2,3`);
   const until = PHASES.slice(1).find((phase) => phase === (flags.until ?? 'rule'));
   if (!until) throw new Error(`--until ${flags.until}: choose from ${PHASES.slice(1).join(', ')}`);
   const counted = PHASES.slice(1, PHASES.indexOf(until) + 1);
   if (!(canRace() && installed('gdnsd', 'unbound')))
     throw new Error('the premiere needs root on Linux, nginx, gdnsd, unbound, iproute2 and util-linux');
-  if (out !== undefined) mkdirSync(out, { recursive: true });
+  const out = flags.out ? resolve(flags.out) : scratch((remove) => void process.once('exit', remove));
+  mkdirSync(out, { recursive: true });
 
   const runs = new Map(contenders.map((contender): [Contender, Run[]] => [contender, []]));
   for (const seed of seeds.split(',').map(Number))

@@ -70,7 +70,7 @@ await serveIsolated(async ({ contender, seed, until, site, out }: Task): Promise
   await origin.listen(network);
   const traits = CONTENDERS[contender];
   const start = traits.server === 'nginx' ? startNginx : startPresage;
-  const cdn = await start({ ...traits, seed, site, network, directory: SCRATCH });
+  const cdn = await start({ ...traits, keep: out, site, network, directory: SCRATCH });
   const resolvers = await Promise.all(ALL_POPS.map((region) => startResolver(region, SCRATCH)));
   // A busy contender must not delay the origin and the clients.
   setPriority(-15);
@@ -95,10 +95,9 @@ await serveIsolated(async ({ contender, seed, until, site, out }: Task): Promise
   ]);
 
   const living = ALL_POPS.filter((pop) => pop !== DYING);
-  if (out !== undefined)
-    for (const pop of living)
-      for (const [extension, text] of Object.entries(await cdn.details(pop)))
-        writeFileSync(join(out, `${contender}-${seed}.${WORLD.pops[pop]}.${extension}`), text);
+  for (const pop of living)
+    for (const [extension, text] of Object.entries(await cdn.details(pop)))
+      writeFileSync(join(out, `${contender}-${seed}.${WORLD.pops[pop]}.${extension}`), text);
   return {
     samples: scene.samples.sort((a, b) => a.at - b.at),
     pages: scene.pages,

@@ -29,7 +29,8 @@ export const CONTENDERS = {
 export type Contender = keyof typeof CONTENDERS;
 
 export interface Stage extends Traits {
-  readonly seed: number;
+  /** A directory that all runs share. */
+  readonly keep: string;
   /** See `Task.site`. */
   readonly site: string;
   readonly network: Network;

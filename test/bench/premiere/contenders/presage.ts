@@ -1,6 +1,5 @@
-import { spawn } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
-import { writeFileSync } from 'node:fs';
+import { execFileSync, spawn } from 'node:child_process';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Result } from '../../../../node/admin/rpc/methods/methods.ts';
 import { awaitReady, type Daemon, http, until } from '../../../e2e/daemon.ts';
@@ -13,11 +12,11 @@ import { ORIGIN_ADDRESS } from '../origin.ts';
 import { LIVE, WORLD } from '../program.ts';
 import { namesOf } from '../resolvers.ts';
 import { FEED, hostOf, PLAYLIST, RULE, SITES, type Site, stockOf, zoneOf } from '../site.ts';
-import { type Cdn, type Stage, storePattern } from './cdn.ts';
+import { type Cdn, CONTENDERS, type Stage, storePattern } from './cdn.ts';
 
 const PRESETS: Record<Site, string> = { www: 'static', video: 'vod', live: 'hls' };
 /** Filling the stores needs the secret of the site. */
-const SECRET = randomBytes(32);
+const SECRET = Buffer.alloc(32, 'premiere');
 
 /** GeoIP does not know these addresses, so the charter has the same map as gdnsd. */
 const charterOf = ({ hasForecasts, hasFeed, site: further }: Stage, rule: string): string =>
@@ -38,19 +37,35 @@ const charterOf = ({ hasForecasts, hasFeed, site: further }: Stage, rule: string
     ]),
   ].join('\n');
 
-/** Follows the tutorial "From one machine to three", fills the stores, and imports the old logs. */
-export async function startPresage(stage: Stage): Promise<Cdn> {
-  const { network, directory } = stage;
-  const dataOf = (pop: number) => join(directory, WORLD.pops[pop]!);
-  const launch = (site: number, words: readonly string[]) =>
-    network.at(site, () =>
-      spawn(process.execPath, [PRESAGE, ...words], { cwd: directory, stdio: ['ignore', 'pipe', 'pipe'] }),
-    );
-  const command = (site: number, ...words: string[]) => outputOf(launch(site, words));
-  const apply = (rule: string, ...flags: string[]) => {
-    writeFileSync(join(directory, 'operator/charter.toml'), charterOf(stage, rule));
-    return command(ORIGIN, 'apply', 'operator/charter.toml', ...flags);
-  };
+const dataOf = (pop: number): string => WORLD.pops[pop]!;
+
+const launch = ({ network, directory }: Stage, site: number, words: readonly string[]) =>
+  network.at(site, () =>
+    spawn(process.execPath, [PRESAGE, ...words], { cwd: directory, stdio: ['ignore', 'pipe', 'pipe'] }),
+  );
+
+function start(stage: Stage, pop: number, flags: readonly string[]): Promise<Daemon> {
+  const link = `--capacity-bandwidth=${WORLD.linksMbit[pop]! / 8}MB/s`;
+  const data = join(stage.directory, dataOf(pop));
+  // Five PoPs share the cores, and each nginx has one worker too.
+  const words = ['start', `--data-dir=${data}`, '--http=:80', '--http-threads=1', link, ...flags];
+  return awaitReady(launch(stage, pop, words), data);
+}
+
+async function meshed(starts: readonly Promise<Daemon>[]): Promise<Daemon[]> {
+  const all = await Promise.all(starts);
+  for (const daemon of all) await until('every PoP is connected to every other', () => isMeshed(daemon));
+  return all;
+}
+
+function apply(stage: Stage, rule: string, ...flags: string[]): Promise<string> {
+  writeFileSync(join(stage.directory, 'operator/charter.toml'), charterOf(stage, rule));
+  return outputOf(launch(stage, ORIGIN, ['apply', 'operator/charter.toml', ...flags]));
+}
+
+/** Follows the tutorial "From one machine to three", imports the old logs, and fills the stores. Returns each PoP's flags. */
+async function install(stage: Stage): Promise<string[][]> {
+  const atFirst = (...words: string[]) => outputOf(launch(stage, 0, [...words, `--data-dir=${dataOf(0)}`]));
   const identities = [
     [
       `--name=${WORLD.pops[0]}`,
@@ -59,41 +74,42 @@ export async function startPresage(stage: Stage): Promise<Cdn> {
       `--zone=${zoneOf('www')}`,
     ],
   ];
-  const start = (pop: number, ...flags: string[]) => {
-    const link = `--capacity-bandwidth=${WORLD.linksMbit[pop]! / 8}MB/s`;
-    // Five PoPs share the cores, and each nginx has one worker too.
-    const words = ['start', `--data-dir=${dataOf(pop)}`, '--http=:80', '--http-threads=1', link];
-    return awaitReady(launch(pop, [...words, ...identities[pop]!, ...flags]), dataOf(pop));
-  };
-  const meshed = async (starts: Promise<Daemon>[]) => {
-    const all = await Promise.all(starts);
-    for (const daemon of all) await until('every PoP is connected to every other', () => isMeshed(daemon));
-    return all;
-  };
-
-  const starts = [start(0)];
+  const starts = [start(stage, 0, identities[0]!)];
   await starts[0];
   for (const pop of ALL_POPS.slice(1)) {
-    const token = await command(
-      0,
-      'invite',
-      `${WORLD.pops[pop]}@${addressOf(pop)}`,
-      `--data-dir=${dataOf(0)}`,
-    );
-    identities.push([`--join=${token}`]);
-    starts.push(start(pop));
+    identities.push([`--join=${await atFirst('invite', `${WORLD.pops[pop]}@${addressOf(pop)}`)}`]);
+    starts.push(start(stage, pop, identities[pop]!));
   }
   const empty = await meshed(starts);
   // The first PoP had one site for all hosts.
-  await apply('', '--force', '--now');
+  await apply({ ...stage, ...CONTENDERS.presage }, '', '--force', '--now');
   await Promise.all(ALL_POPS.map(storePattern));
+  writeFileSync(join(stage.directory, 'access.log'), oldLog(Date.now()));
+  await atFirst('ingest', 'access.log', `--host=${hostOf('www')}`);
   await Promise.all(empty.map((daemon) => daemon.stop()));
-  const budgets = await Promise.all(
-    ALL_POPS.map((pop) => fillPresage(dataOf(pop), { host: hostOf('www'), secret: SECRET }, stockOf(pop))),
+  const site = { host: hostOf('www'), secret: SECRET };
+  return Promise.all(
+    identities.map(async (flags, pop) => [
+      ...flags,
+      `--storage-budget=${await fillPresage(join(stage.directory, dataOf(pop)), site, stockOf(pop))}B`,
+    ]),
   );
-  const pops = await meshed(ALL_POPS.map((pop) => start(pop, `--storage-budget=${budgets[pop]}B`)));
-  writeFileSync(join(directory, 'access.log'), oldLog(stage.seed, Date.now()));
-  await command(0, 'ingest', 'access.log', `--host=${hostOf('www')}`, `--data-dir=${dataOf(0)}`);
+}
+
+/** Starts from a copy of the stopped cluster, because its installation takes longer than the run. */
+export async function startPresage(stage: Stage): Promise<Cdn> {
+  const { directory, keep } = stage;
+  const copy = (from: string, to: string) => execFileSync('cp', ['-a', `${from}/.`, to]);
+  const [saved, flagsFile] = [join(keep, 'cluster'), join(keep, 'cluster.json')];
+  if (existsSync(flagsFile)) copy(saved, directory);
+  else {
+    const installed = await install(stage);
+    copy(directory, saved);
+    writeFileSync(flagsFile, JSON.stringify(installed));
+  }
+  const flags: string[][] = JSON.parse(readFileSync(flagsFile, 'utf8'));
+  const pops = await meshed(flags.map((own, pop) => start(stage, pop, own)));
+  await apply(stage, '', '--force', '--now');
 
   return {
     processes: pops.map((daemon) => [daemon.process]),
@@ -104,11 +120,13 @@ export async function startPresage(stage: Stage): Promise<Cdn> {
       const event = { url: hostOf('live') + PLAYLIST, at, region: WORLD.pops[LIVE.region], bandwidth };
       if (stage.isTold) await pops[0]!.rpc('announce', event);
     },
-    changeRule: () => apply(`{ path = ["${RULE.folder}*"], responseHeaders.${RULE.name} = "${RULE.value}" }`),
+    changeRule: () =>
+      apply(stage, `{ path = ["${RULE.folder}*"], responseHeaders.${RULE.name} = "${RULE.value}" }`),
     stored: async (pop) => (await pops[pop]!.rpc<Result<'status'>>('status')).storage.replicas,
     details: async (pop) => ({
       log: pops[pop]!.log(),
-      metrics: (await http({ socketPath: join(dataOf(pop), 'rpc.sock'), path: '/metrics' })).text,
+      metrics: (await http({ socketPath: join(directory, dataOf(pop), 'rpc.sock'), path: '/metrics' })).text,
+      'gain.json': JSON.stringify(await pops[pop]!.rpc('gain'), undefined, 2),
       'accuracy.json': JSON.stringify(await pops[pop]!.rpc('accuracy'), undefined, 2),
     }),
   };
