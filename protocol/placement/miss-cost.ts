@@ -13,8 +13,6 @@ const TRANSFER_ROUND_TRIPS = 3;
 export const NEAR_MS = 10;
 /** Share of the origin's time that a client may wait longer, if that can spare the origin a request. */
 const EXTRA_WAIT_SHARE = 0.1;
-/** The further wait for the bytes that the origin is spared: per byte, and at most, ms. */
-const SPARED = { byteMs: 1 / 1_000, maxMs: 150 };
 
 /** Another PoP or an origin, as a PoP sees it. Times are ms. */
 export interface FetchSource {
@@ -28,8 +26,6 @@ export interface FetchSource {
   readonly window?: number;
   /** Price of a MiB, for traffic that costs money; see `Site.originPrice`. */
   readonly price?: number;
-  /** Set for a parent that stores the file. It streams like an origin, but costs the origin nothing. */
-  readonly isStored?: boolean;
 }
 
 export const peerSource = (roundTripMs: number, byteMs: number): FetchSource => ({
@@ -72,9 +68,7 @@ export const costMs = (source: FetchSource, size: number): number =>
 
 /** Returns how much longer than for the origin a client may wait to spare it, ms. */
 const allowanceMs = (origin: FetchSource, size: number): number =>
-  EXTRA_WAIT_SHARE * fetchMs(origin, size) +
-  (origin.isStored ? 0 : Math.min(SPARED.maxMs, size * SPARED.byteMs)) +
-  priceOf(origin, size);
+  EXTRA_WAIT_SHARE * fetchMs(origin, size) + priceOf(origin, size);
 
 /** Returns the source of a miss, given the nearest PoP that stores the response. */
 export function sourceOfMiss(

@@ -19,7 +19,7 @@ describe('A miss across distances', () => {
     ['the near origin instead of a distant holder', {}, 14_000, NEAR, 'origin'],
     ['a near holder instead of the distant origin', {}, 14_000, NEIGHBOR, 'peer'],
     ['a distant holder if the origin has a price', { originPrice: 10_000 }, 14_000, NEAR, 'peer'],
-    ['a distant holder if that spares the origin enough bytes', {}, 50_000, NEAR, 'peer'],
+    ['the near origin also for a larger file', {}, 50_000, NEAR, 'origin'],
   ])('takes %s', async (_, site, size, pop, source) => {
     await startWarm(site);
     await cluster.get(`/a/file~${size}`, FAR);

@@ -110,7 +110,7 @@ export class Parents implements ParentFinder {
           pop,
           peer,
           isHeld,
-          through: isHeld ? ({ ...peer, kind: 'origin', roundTripMs: 0, isStored: true } as const) : through,
+          through: isHeld ? ({ ...peer, kind: 'origin', roundTripMs: 0 } as const) : through,
         };
       })
       .map((way) => ({ ...way, why: isForced ? 'forced' : whyParent(way, origin, sizes, isPart) }))
