@@ -81,7 +81,11 @@ export type ReplicatorMessage =
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message =
-  ReplicatorMessage | { readonly type: 'save' } | { readonly type: 'report' } | { readonly type: 'tariff' };
+  | ReplicatorMessage
+  | { readonly type: 'save' }
+  | { readonly type: 'report' }
+  | { readonly type: 'tariff' }
+  | { readonly type: 'reported' };
 
 export interface ReplicatorStatus {
   readonly active: number;
@@ -96,6 +100,8 @@ export interface ReplicatorDeps
   /** Saves the utility of replicas. */
   save(): Promise<void>;
   copied(request: ReplicationRequest, copy: Pick<Replica, 'key' | 'key16' | 'size'>): void;
+  /** Returns the length of an epoch, real ms. */
+  epochMs(): number;
   /** Returns the current tariff of this PoP's region. */
   tariff(): Tariff;
 }
@@ -106,6 +112,14 @@ const SAVE_MS = 5 * 60_000;
 const REPORT_MS = 10_000;
 /** Maximum delay until an off-peak window or a new budget takes effect, real ms. */
 const TARIFF_MS = 10_000;
+
+/**
+ * The files of a summary are handled in this many steps, which take half an epoch. All at once, their transfers would keep the
+ * clients of every PoP waiting for a second in each epoch.
+ */
+const STEPS = 16;
+/** Least number of files in a step, which share the calls to their peers. */
+const STEP_FILES_MIN = 16;
 
 /** Creates the actor that chooses and fetches the proactive replicas of this PoP. */
 export const createReplicator =
@@ -118,12 +132,16 @@ class Replicator implements Behavior<Message> {
   readonly #queue: ReplicationQueue;
   readonly #metrics: Metrics;
   readonly #clock: Clock;
+  readonly #schedule: ActorContext<Message>['schedule'];
   readonly #partBudgets = new PartBudgets();
+  /** The size and the interval of the steps, while files of summaries are waiting. */
+  #steps: { readonly files: number; readonly ms: number } | undefined;
 
-  constructor(deps: ReplicatorDeps, { clock, metrics, every, pipe }: ActorContext<Message>) {
+  constructor(deps: ReplicatorDeps, { clock, metrics, every, pipe, schedule }: ActorContext<Message>) {
     this.#deps = deps;
     this.#metrics = metrics;
     this.#clock = clock;
+    this.#schedule = schedule;
     // The queue does not survive a restart, so earlier orders would stay open forever.
     deps.utility.cancelOrders();
     this.#queue = new ReplicationQueue({
@@ -146,7 +164,11 @@ class Replicator implements Behavior<Message> {
         this.#queue.add(utility.request(message.requests));
         return;
       case 'summary':
-        this.#queue.add(utility.fold(message.summary, peers.connected().length + 1));
+        utility.fold(message.summary, peers.connected().length + 1);
+        this.#spread();
+        return;
+      case 'reported':
+        this.#step();
         return;
       case 'forecast':
         this.#queue.add(utility.expect(message.forecasts, message.horizonMs, demand.now()));
@@ -211,6 +233,24 @@ class Replicator implements Behavior<Message> {
     this.#queue.clear();
   }
 
+  #spread(): void {
+    const { utility } = this.#deps;
+    const isIdle = !this.#steps;
+    this.#steps = {
+      files: Math.max(STEP_FILES_MIN, Math.ceil(utility.reported / STEPS)),
+      ms: this.#deps.epochMs() / 2 / STEPS,
+    };
+    if (isIdle) this.#step();
+  }
+
+  #step(): void {
+    const { utility, demand } = this.#deps;
+    if (!this.#steps) return;
+    this.#queue.add(utility.replicateReported(this.#steps.files, demand.now()));
+    if (utility.reported > 0) this.#schedule(this.#steps.ms, { type: 'reported' });
+    else this.#steps = undefined;
+  }
+
   #applyTariff(): void {
     const { isOffPeak, budget } = this.#deps.tariff();
     this.#deps.utility.setOffPeak(isOffPeak);
@@ -226,7 +266,9 @@ class Replicator implements Behavior<Message> {
       this.#queue.isBackingOff(part.key16)
     )
       return [];
-    if (this.#partBudgets.take(part, this.#clock.monotonic())) return utility.part(part, demand.now());
+    // The parts of a replicated page have their own pace, and must leave the budget to those that clients wait for.
+    if (part.page || this.#partBudgets.take(part, this.#clock.monotonic()))
+      return utility.part(part, demand.now());
     this.#metrics.count('prefetches_limited_total');
     return [];
   }
@@ -249,7 +291,8 @@ class Replicator implements Behavior<Message> {
         Math.min(fileOfHead(replica)?.size ?? 0, utility.extentOf(request)),
       );
       utility.copied(request.key16, replica.size, demand.now(), size);
-      if (request.part) this.#partBudgets.charge(request.part, size, this.#clock.monotonic());
+      if (request.part && !request.part.page)
+        this.#partBudgets.charge(request.part, size, this.#clock.monotonic());
       copied(request, { ...replica, size });
     } else utility.notReplicated(request.key16);
   }

@@ -141,6 +141,8 @@ export interface ReplicationOptions {
   readonly responded?: (reply: OriginReply) => void;
   /** Whether an operator has named the resource, so that it is requested whatever its last response was. */
   readonly isAnnounced?: boolean;
+  /** Whether the parts of a page follow it, because the slowest of them decides how long its first visitor waits. */
+  readonly withParts?: boolean;
   /** Whether the origin must not be asked, unless a client's request has collapsed into this fetch. */
   readonly isPeersOnly?: boolean;
   /** Whether only this PoP knows the URL, so that it asks no other PoP to fetch it. */

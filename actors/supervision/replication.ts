@@ -4,7 +4,7 @@ import { type Key16, key16Of, type ResourceKey } from '../../protocol/core/ids.t
 import type { World } from '../../protocol/core/ports/world.ts';
 import { fileKeyOf } from '../../protocol/core/slices.ts';
 import type { Location } from '../../protocol/placement/location.ts';
-import type { ReplicationKind } from '../../protocol/placement/replication-accounts.ts';
+import { FORECAST_KINDS, type ReplicationKind } from '../../protocol/placement/replication-accounts.ts';
 import { exclusionOf } from '../../protocol/placement/targets.ts';
 import type { SitePolicy } from '../../protocol/placement/tracked-resources.ts';
 import type { OwnAudience } from '../../protocol/sites/audience.ts';
@@ -49,6 +49,7 @@ export function replicatorDeps(
     save: () => replicas.saveUtility(),
     isStored: (key16, kind) =>
       replicas.catalogue.has(key16) && !(kind === 'announcement' && utility.isPartial(key16)),
+    epochMs: () => charter.current().epochMs,
     tariff: () => tariffAt(charter.current().hours ?? [], self.region, demand.now()),
     nameOf: (key16) =>
       findName(
@@ -78,6 +79,7 @@ export function replicatorDeps(
           isLocal,
           isPeersOnly:
             request.kind === 'trails' || (request.part !== undefined && !prefetchesFromOrigin(site)),
+          withParts: FORECAST_KINDS.includes(request.kind) && !request.part,
           isAnnounced: request.kind === 'announcement',
         },
       );

@@ -66,6 +66,8 @@ export interface Part {
   readonly fields: Replica['headers'];
   /** The other headers of that client which the request repeats. */
   readonly clientHeaders?: Replica['clientHeaders'];
+  /** The proactive replica that names the part, if no client has requested that. */
+  readonly page?: Key16 | undefined;
 }
 
 /** The parts of a resource's utility: expected requests × latency saved ÷ bytes. */
@@ -154,6 +156,7 @@ export class ReplicaUtility {
   readonly #tracked: TrackedResources;
   readonly #numbers: ResourceNumbers;
   readonly #utility: Utility;
+  readonly #reported = new Set<number>();
   readonly #sums = new Map<PopId, RateSums>();
 
   constructor(
@@ -247,8 +250,8 @@ export class ReplicaUtility {
     }
   }
 
-  /** Adds the summary of a PoP. Returns resources to replicate because clients of that PoP request them. */
-  fold(summary: Summary, pops: number): ReplicationRequest[] {
+  /** Adds the summary of a PoP. Its resources become candidates for `replicateReported`. */
+  fold(summary: Summary, pops: number): void {
     const { pop, resources, coRequested, rateSums } = summary;
     const now = summary.to / 1000;
     const bit = hash32(pop);
@@ -280,7 +283,7 @@ export class ReplicaUtility {
       this.#utility.weights.replace(weightsOf([...this.#sums.values()]));
       // A PoP without clients still stores responses for the clients of its peers.
       this.eviction.counted();
-      return [];
+      return;
     }
     numbers.forEach((resource, i) => {
       this.#tracked.cluster.coRequested.addVisits(resource, counts[i]);
@@ -288,7 +291,19 @@ export class ReplicaUtility {
     });
     for (const [leader, follower, visits] of coRequested)
       this.#tracked.cluster.coRequested.add(bit, numbers[leader] ?? 0, numbers[follower] ?? 0, visits);
-    return this.#replicateForDemand(this.#utility.reported(this.#targeted(numbers), now), now);
+    for (const resource of this.#utility.reported(this.#targeted(numbers), now)) this.#reported.add(resource);
+  }
+
+  /** Number of resources from summaries that wait for `replicateReported`. */
+  get reported(): number {
+    return this.#reported.size;
+  }
+
+  /** Decides on the next `count` resources that clients of other PoPs request. Returns those to replicate. */
+  replicateReported(count: number, now: number): ReplicationRequest[] {
+    const resources = [...this.#reported].slice(0, count);
+    for (const resource of resources) this.#reported.delete(resource);
+    return this.#replicateForDemand(resources, now / 1000);
   }
 
   /** Replaces the forecast on which the PoPs agreed: requests per second that are expected here. */
@@ -371,10 +386,15 @@ export class ReplicaUtility {
     return isAnticipated || this.#tracked.lastRequests.recursWithin(resource, periodS, now / 1000);
   }
 
-  /** Returns what to prefetch because a client received content that refers to `part`. */
+  /** Returns what to prefetch because content that a client has received, or is expected to, refers to `part`. */
   part(part: Part, now: number): ReplicationRequest[] {
     const { key16, kind, site } = part;
-    const order = this.#utility.part(this.#tracked.use(key16, 0, site), kind, hash32(site));
+    const resource = this.#tracked.use(key16, 0, site);
+    const page = part.page && this.#numbers.find(part.page);
+    const order =
+      page === undefined
+        ? this.#utility.part(resource, kind, hash32(site))
+        : this.#utility.partOf(resource, page);
     return this.#order(order ? [order] : [], now / 1000).map((request) => ({ ...request, part }));
   }
 
@@ -515,7 +535,7 @@ export class ReplicaUtility {
     return resources.filter((resource) => sites.has(this.#tracked.sites[resource]));
   }
 
-  /** Places the orders one by one, because each lowers the trust in the next. */
+  /** Places the orders one by one, because each counts against the limits of the next. */
   #replicateForDemand(resources: readonly number[], now: number): ReplicationRequest[] {
     return this.#targeted(resources).flatMap((resource) => {
       const order = this.#utility.demandElsewhere(resource, now);

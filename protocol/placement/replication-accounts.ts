@@ -54,6 +54,8 @@ export const FORECAST_KINDS: readonly ReplicationKind[] = ['forecast', 'demand',
 export const isWarming = (kind: ReplicationKind): kind is WarmKind =>
   kind === 'purge' || kind === 'join' || kind === 'handover';
 
+const paysLater = ({ kind }: ReplicationAccount): boolean => kind === 'demand';
+
 /** Trust before the first outcome. */
 const FIRST_TRUST: Readonly<Record<ReplicationKind, number>> = {
   companions: 1,
@@ -126,6 +128,9 @@ export interface SavedAccounts {
 /**
  * Tracks whether proactive replicas are used before they are evicted. Each lowers the trust in its kind and each use
  * raises it, so that trust settles where `UNUSED` of the replicated bytes stay unused. Resources are numbered.
+ *
+ * Most kinds pay with the order, because they are used within seconds or never. A replica for demand may wait for hours
+ * and still be right, so it pays when it is used or evicted.
  */
 export class ReplicationAccounts {
   readonly #accounts = new Map<string, OpenAccount>();
@@ -153,8 +158,10 @@ export class ReplicationAccounts {
 
   /** Bytes of a kind that still wait for their first use. */
   unusedBytes(kind: ReplicationKind): number {
-    const { bytes, usedBytes, evictedBytes } = this.outcomeOf(kind);
-    return bytes - usedBytes - evictedBytes;
+    let unused = 0;
+    for (const account of this.#accounts.values())
+      if (account.kind === kind) unused += account.bytes - account.usedBytes - account.evictedBytes;
+    return unused;
   }
 
   /** Number of unused replicas of a kind without a reporter. All those of earlier runs count as unused. */
@@ -185,7 +192,7 @@ export class ReplicationAccounts {
   ): void {
     this.evicted(resource);
     const account = this.#open(kind, reporter);
-    this.#adjustTrust(account, size, -STEP);
+    if (!paysLater(account)) this.#adjustTrust(account, size, -STEP);
     this.#book(account, 1, size);
     this.#unused.set(resource, { account, chance, size, protectedUntil });
   }
@@ -203,7 +210,7 @@ export class ReplicationAccounts {
     const copy = this.#unused.get(resource);
     if (!copy) return;
     this.#unused.delete(resource);
-    this.#adjustTrust(copy.account, copy.size, STEP);
+    if (!paysLater(copy.account)) this.#adjustTrust(copy.account, copy.size, STEP);
     this.#book(copy.account, -1, -copy.size);
   }
 
@@ -216,7 +223,7 @@ export class ReplicationAccounts {
     this.#resize(copy, Math.max(size, copy.size));
     copy.account.usedBytes += copy.size;
     this.#count(copy.account.kind, 'uses');
-    this.#adjustTrust(copy.account, copy.size, STEP / (1 - UNUSED));
+    this.#adjustTrust(copy.account, copy.size, STEP / (1 - UNUSED) - (paysLater(copy.account) ? STEP : 0));
     return copy;
   }
 
@@ -244,6 +251,7 @@ export class ReplicationAccounts {
     const copy = this.#lose(resource);
     if (!copy) return;
     const { account, size } = copy;
+    if (paysLater(account)) this.#adjustTrust(account, size, -STEP);
     // Proactive replicas that a reporter causes have a limit of their own.
     if (account.reporter === 0 && account.evictedBytes > account.usedBytes)
       this.#adjustTrust(account, size, -OVER_LIMIT_STEP);

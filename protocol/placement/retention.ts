@@ -8,8 +8,6 @@ const FILLING_MIN_S = 600;
 const STEP = 0.02;
 /** Share of the usual utility of evicted replicas below which a replica does not last. Eviction only takes samples. */
 const LASTING_SHARE = 0.5;
-/** Share of the storage above which a file is among the first to go when the store fills. */
-const LARGE_SHARE = 1 / 128;
 /** Time that a PoP gives its first proactive replicas to be used, s: all hours of a day. */
 const MAX_WAIT_S = 86_400;
 
@@ -33,6 +31,12 @@ export class Retention {
   /** Whether the store has evicted nothing and will not fill within a day, so that a replica displaces no other. */
   get hasRoom(): boolean {
     return this.stay === 0 && this.stayOfReplica(false, this.#lastRequestAt) >= MAX_WAIT_S;
+  }
+
+  /** Whether the PoP has watched its clients for less time than it would give a replica. */
+  get isYoung(): boolean {
+    const now = this.#lastRequestAt;
+    return now - (this.#firstRequestAt ?? now) < Math.min(MAX_WAIT_S, this.stayOfReplica(false, now));
   }
 
   /** Records a request. `newBytes` is the size of its resource if that is new here. */
@@ -65,17 +69,6 @@ export class Retention {
     const share = this.#requestedBytes / this.#storage;
     if (share === 0 || (share < FILLING_SHARE && isRepeated)) return STAY_MAX_S;
     return Math.min(STAY_MAX_S, Math.max(FILLING_MIN_S, now - (this.#firstRequestAt ?? now)) / share);
-  }
-
-  /**
-   * Returns the time that a new PoP's proactive replicas of a size have to be used, as a multiple of its age; at least
-   * 1.
-   */
-  reach(size: number): number {
-    if (size > LARGE_SHARE * this.#storage) return 1;
-    const now = this.#lastRequestAt;
-    const observed = Math.max(1, now - (this.#firstRequestAt ?? now));
-    return Math.max(1, Math.min(MAX_WAIT_S, this.stayOfReplica(false, now)) / observed);
   }
 
   /** See `Utility.setBack`. */

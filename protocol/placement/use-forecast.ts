@@ -1,128 +1,210 @@
 import { BoundedMap } from '../core/bounded-map.ts';
 
-/** Half-life of a prediction's weight, s. It equals that of the slowest request count. */
+// One request at another PoP says little about a file, but the fate of similar files says much. Each file that clients
+// want elsewhere opens a *prediction* for its classes, and the first request here confirms it. That happens whether the
+// file is replicated or not, so learning costs no bytes.
+//
+// A prediction is judged by its age. Of 60 new articles, 5 were requested here in their first minute. The other 55 have
+// not failed: they are only a minute old. So each class counts the requests and the time watched for each *span* of ages,
+// as a life table does. That gives both the rate of requests now, which ranks the replica against stored files, and the
+// chance of a request while it lasts.
+//
+// - Each span is four times as long as the one before. One that has not been watched yet is assumed to bring as many
+//   requests as the last, so interest falls with age until a class shows otherwise.
+// - A flood of unwanted files adds watched time without requests, and so stops its own replication.
+
+/** The ages at which the spans begin, and at which the last one ends, s. */
+const AGES_S = [0, ...Array.from({ length: 11 }, (_, span) => 15 * 4 ** span)];
+const SPANS = AGES_S.length - 1;
+/** Half-life of the evidence, s. It equals that of the slowest request count. */
 const HALF_LIFE_S = 184_320;
-/** Weight of the wider class as a prior for a narrower one, in predictions. */
+/** Weight of the assumption about a span, in predictions that were watched for all of it. */
 const PRIOR_PREDICTIONS = 4;
-/** Time after which a request no longer belongs to the visit, crowd or stream that began a prediction, s. */
-const LATE_S = 120;
-/** Maximum factor by which the observed time is extrapolated. */
-const REACH_MAX = 16;
-/**
- * Least share of all open predictions that is expected to come true. Below this share, extrapolate nothing: a few
- * popular files cause it.
- */
-const PENDING_MIN = 1 / 5;
+/** Limits of that assumption: spans beyond the watched ones, and the age, s. */
+const REACH = { spans: 2, ageS: 86_400 };
 /** Maximum numbers of resources with open predictions, and of classes. */
 const RESOURCES_MAX = 16_384;
 const CLASSES_MAX = 16_384;
 
-/** Decayed numbers of predictions: all, those that a request has confirmed, and those for which it came late. */
+const startOf = (span: number): number => AGES_S[span] ?? 0;
+const lengthOf = (span: number): number => startOf(span + 1) - startOf(span);
+
+/** The evidence of one class, by span. */
 class Tally {
-  predictions = 0;
-  confirmed = 0;
-  late = 0;
-  #firstAt = 0;
+  readonly requested = new Float64Array(SPANS);
+  /** The sum of the times for which predictions were watched, as a multiple of the span's length. */
+  readonly watched = new Float64Array(SPANS);
+  readonly #open = new Int32Array(SPANS);
   #at = 0;
 
-  open(now: number): void {
-    const decay = 2 ** (Math.min(0, this.#at - now) / HALF_LIFE_S);
-    this.#firstAt ||= now;
-    this.predictions = this.predictions * decay + 1;
-    this.confirmed *= decay;
-    this.late *= decay;
-    this.#at = Math.max(this.#at, now);
+  /** Changes the number of open predictions in a span, as of `agoS` before `now`. */
+  add(span: number, predictions: 1 | -1, now: number, agoS = 0): void {
+    this.advance(now);
+    this.#open[span] = (this.#open[span] ?? 0) + predictions;
+    this.watched[span] = (this.watched[span] ?? 0) + (predictions * agoS) / lengthOf(span);
   }
 
-  confirm(openedAt: number, now: number): void {
-    const weight = 2 ** (Math.min(0, openedAt - this.#at) / HALF_LIFE_S);
-    this.confirmed += weight;
-    if (now - openedAt > Math.min(LATE_S, (now - this.#firstAt) / REACH_MAX)) this.late += weight;
+  /** Whether a span is near enough to those that were watched to assume anything about it. */
+  reaches(span: number): boolean {
+    return startOf(span + 1) <= REACH.ageS && (this.watched[Math.max(0, span - REACH.spans)] ?? 0) > 0;
   }
 
-  /**
-   * Returns the share of the open predictions that will be confirmed once `reach` times the observed time has passed.
-   */
-  pending(reach: number): number {
-    return 1 - (1 - this.late / (this.predictions + PRIOR_PREDICTIONS)) ** (Math.min(REACH_MAX, reach) - 1);
-  }
-
-  /** See `Utility.setBack`. */
-  setBack(now: number): void {
-    this.#firstAt = Math.min(this.#firstAt, now);
-    this.#at = Math.min(this.#at, now);
+  /** Adds the time that the open predictions have waited since the last call. */
+  advance(now: number): void {
+    const elapsed = now - this.#at;
+    this.#at = now;
+    if (elapsed <= 0) return;
+    for (let span = 0; span < SPANS; span += 1) {
+      // Evidence about an age of weeks takes weeks to gather.
+      const decay = 2 ** (-elapsed / (HALF_LIFE_S + startOf(span + 1)));
+      this.requested[span] = decay * (this.requested[span] ?? 0);
+      this.watched[span] =
+        decay * (this.watched[span] ?? 0) + ((this.#open[span] ?? 0) * elapsed) / lengthOf(span);
+    }
   }
 }
 
-/**
- * Forecasts whether clients of this PoP will want a file that others have requested elsewhere. Each such file is a
- * prediction for its classes, whether it is replicated or not, so learning costs no bytes. A prediction has failed
- * until a request confirms it, so a flood of unwanted files stops its own replication. Resources and classes are
- * numbered; times are s.
- */
+interface Prediction {
+  readonly resource: number;
+  /** Those of all its classes, widest first. */
+  readonly tallies: readonly Tally[];
+  /** Those in which it counts, because no earlier prediction for the resource does. */
+  readonly entered: readonly Tally[];
+  readonly openedAt: number;
+  span: number;
+}
+
+/** Forecasts whether clients of this PoP will want a file that others have requested. Times are s. */
 export class UseForecast {
-  readonly #all = new Tally();
   readonly #classes = new BoundedMap<number, Tally>(CLASSES_MAX);
-  readonly #predictions = new BoundedMap<
-    number,
-    readonly { readonly tallies: readonly Tally[]; readonly at: number }[]
-  >(RESOURCES_MAX);
+  /** A resource has a further prediction for each class that it has entered later. */
+  readonly #predictions = new BoundedMap<number, readonly Prediction[]>(RESOURCES_MAX);
+  /** The open predictions of each span, the oldest first. */
+  readonly #spans = Array.from({ length: SPANS }, () => new Set<Prediction>());
+  readonly #requests = new Float64Array(SPANS);
+  #now = 0;
   #turns: number[] = [];
 
-  /** Begins a prediction in each of the classes in which the resource has none. */
+  /** Opens a prediction in each of the classes, widest first, in which the resource has none. */
   open(resource: number, classes: readonly number[], now: number): void {
+    this.#age(now);
     const predictions = this.#predictions.get(resource) ?? [];
-    const tallies = [this.#all, ...classes.map((id) => this.#tallyOf(id))].filter(
-      (tally) => !predictions.some((prediction) => prediction.tallies.includes(tally)),
-    );
-    if (tallies.length === 0) return;
-    for (const tally of tallies) tally.open(now);
+    const tallies = classes.map((id) => this.#tallyOf(id));
+    const entered = tallies.filter((tally) => !predictions.some((one) => one.entered.includes(tally)));
+    if (entered.length === 0) return;
     // `slice` and `concat` reserve no room to grow.
-    this.#predictions.set(resource, predictions.concat({ tallies: tallies.slice(), at: now }));
+    const prediction = { resource, tallies, entered: entered.slice(), openedAt: this.#now, span: 0 };
+    for (const tally of prediction.entered) tally.add(0, 1, this.#now);
+    this.#spans[0]?.add(prediction);
+    for (const [, displaced] of this.#predictions.set(resource, predictions.concat(prediction)))
+      this.#close(displaced, 0);
   }
 
   /** Returns up to `count` resources with open predictions, each time the next ones. */
   takeTurn(count: number): number[] {
     if (this.#turns.length === 0) this.#turns = [...this.#predictions.keys()];
-    return this.#turns.splice(0, count).filter((resource) => this.has(resource));
+    return this.#turns.splice(0, count).filter((resource) => this.#predictions.has(resource));
   }
 
-  has(resource: number): boolean {
-    return this.#predictions.has(resource);
-  }
-
-  /** Ends the predictions of a resource because a replica of it has served a client, or would have. */
+  /** Ends the predictions of a resource, because a client of this PoP has requested it. */
   confirm(resource: number, now: number): void {
-    for (const { tallies, at } of this.#predictions.get(resource) ?? [])
-      for (const tally of tallies) tally.confirm(at, now);
-    this.#predictions.delete(resource);
+    if (!this.#predictions.has(resource)) return;
+    this.#age(now);
+    this.#end(resource, 1);
   }
 
-  /** Ends the predictions of a resource as failures. */
+  /** Stops watching a resource. The time so far still counts. */
   drop(resource: number): void {
-    this.#predictions.delete(resource);
+    this.#end(resource, 0);
   }
 
-  /** See `Tally.pending`. */
-  pending(reach: number): number {
-    const pending = this.#all.pending(reach);
-    return pending < PENDING_MIN ? 0 : pending;
+  /** Returns the requests per second that similar files get here at this age; 0 without a prediction. */
+  rate(resource: number): number {
+    const prediction = this.#predictions.get(resource)?.at(-1);
+    if (!prediction) return 0;
+    return (this.#requestsBySpan(prediction)[prediction.span] ?? 0) / lengthOf(prediction.span);
+  }
+
+  /** Returns the chance of a request within `withinS`, and before the rate falls below `leastRate`. */
+  chance(resource: number, withinS: number, leastRate: number): number {
+    const prediction = this.#predictions.get(resource)?.at(-1);
+    if (!prediction) return 0;
+    const requests = this.#requestsBySpan(prediction);
+    const age = this.#now - prediction.openedAt;
+    let expected = 0;
+    for (let { span } = prediction; span < SPANS; span += 1) {
+      const rate = (requests[span] ?? 0) / lengthOf(span);
+      const seconds = Math.min(age + withinS, startOf(span + 1)) - Math.max(age, startOf(span));
+      if (rate < leastRate || seconds <= 0) break;
+      expected += rate * seconds;
+    }
+    return 1 - Math.exp(-expected);
+  }
+
+  /** See `Utility.setBack`. */
+  setBack(now: number): void {
+    for (const resource of [...this.#predictions.keys()]) this.drop(resource);
+    this.#now = now;
   }
 
   /**
-   * Returns the chance of use for a file of these classes, widest first. `guess` holds as long as they have no
-   * predictions.
+   * Returns the requests that a file expects in each span. Where a class has little evidence, it follows the next wider
+   * one, scaled by how the two have compared at younger ages. The result is valid until the next call.
    */
-  chance(classes: readonly number[], guess: number, reach: number): number {
-    // The first files that a PoP hears of are the most popular, so one class alone would promise too much.
-    const pendingMax = this.pending(reach);
-    return classes.reduce((wider, id) => {
-      const tally = this.#classes.get(id);
-      if (!tally) return wider;
-      const { predictions, confirmed } = tally;
-      const expected = confirmed + (predictions - confirmed) * Math.min(pendingMax, tally.pending(reach));
-      return Math.min(1, (expected + PRIOR_PREDICTIONS * wider) / (predictions + PRIOR_PREDICTIONS));
-    }, guess);
+  #requestsBySpan({ tallies }: Prediction): Float64Array {
+    const requests = this.#requests;
+    for (const [depth, tally] of tallies.entries()) {
+      tally.advance(this.#now);
+      let [actual, expected] = [1, 1];
+      for (let span = 0; span < SPANS; span += 1) {
+        const [requested, watched] = [tally.requested[span] ?? 0, tally.watched[span] ?? 0];
+        const wider = requests[span] ?? 0;
+        const assumed =
+          depth > 0 ? (wider * actual) / expected : tally.reaches(span) ? (requests[span - 1] ?? 0) : 0;
+        requests[span] = (requested + PRIOR_PREDICTIONS * assumed) / (watched + PRIOR_PREDICTIONS);
+        actual += requested;
+        expected += wider * watched;
+      }
+    }
+    return requests;
+  }
+
+  /** Moves the predictions that have outgrown their span to the next one. */
+  #age(now: number): void {
+    if (now <= this.#now) return;
+    this.#now = now;
+    for (const [span, predictions] of this.#spans.entries())
+      for (const prediction of predictions) {
+        const overS = now - prediction.openedAt - startOf(span + 1);
+        if (overS < 0) break;
+        if (span === SPANS - 1) {
+          this.drop(prediction.resource);
+          continue;
+        }
+        for (const tally of prediction.entered) {
+          tally.add(span, -1, now, overS);
+          tally.add(span + 1, 1, now, overS);
+        }
+        predictions.delete(prediction);
+        prediction.span += 1;
+        this.#spans[prediction.span]?.add(prediction);
+      }
+  }
+
+  #end(resource: number, requests: 0 | 1): void {
+    this.#close(this.#predictions.get(resource) ?? [], requests);
+    this.#predictions.delete(resource);
+  }
+
+  #close(predictions: readonly Prediction[], requests: 0 | 1): void {
+    for (const prediction of predictions) {
+      const { span, entered } = prediction;
+      this.#spans[span]?.delete(prediction);
+      for (const tally of entered) {
+        tally.add(span, -1, this.#now);
+        tally.requested[span] = (tally.requested[span] ?? 0) + requests;
+      }
+    }
   }
 
   #tallyOf(id: number): Tally {
@@ -131,10 +213,5 @@ export class UseForecast {
     const tally = new Tally();
     this.#classes.set(id, tally);
     return tally;
-  }
-
-  /** See `Utility.setBack`. */
-  setBack(now: number): void {
-    for (const tally of [this.#all, ...this.#classes.values()]) tally.setBack(now);
   }
 }

@@ -83,6 +83,11 @@ const NEW_REQUESTS_MAX = 2;
 const INHERITED = { max: 65_536, halfLifeS: 3_600 };
 /** Time without a request after which counts say little about the next hours, s, or the horizon if that is shorter. */
 const QUIET_S = 1_800;
+/**
+ * Times since the last request that divide claims into classes, s. For hours after a peak, short-term models still expect
+ * its files. Those claims fail, and must not cost the credit of the ones that foresee the next peak.
+ */
+const SILENCES_S = [4 * QUIET_S, 16 * QUIET_S, 64 * QUIET_S];
 /** Requests within the horizon from which a forecast opens a claim, and from which that claim is in the sure class. */
 const CLAIMED_REQUESTS = { least: 0.25, sure: 3 };
 
@@ -249,10 +254,7 @@ export class Utility {
     this.forecastCredit.requested(resource);
     const size = this.#options.surroundings.sizeOf(resource);
     this.retention.requested(this.#requests[resource] === 0 ? size : 0, now);
-    if (this.uses.has(resource)) {
-      if (this.#wouldLast(resource, now)) this.uses.confirm(resource, now);
-      else this.uses.drop(resource);
-    }
+    this.uses.confirm(resource, now);
     const copy = this.copies.used(resource, size);
     if (copy) this.copies.saved(copy, this.#missMs(resource));
     const announced = this.#announced.get(resource);
@@ -303,12 +305,11 @@ export class Utility {
     for (const resource of resources) {
       const isCandidate =
         this.copies.get(resource)?.account.kind === 'demand' || !surroundings.isStored(resource);
-      if (!isCandidate || surroundings.isKeptElsewhere?.(resource)) continue;
-      if (this.#wouldLast(resource, now)) this.uses.open(resource, this.#classesOf(resource), now);
-      else this.uses.drop(resource);
+      if (isCandidate && !surroundings.isKeptElsewhere?.(resource))
+        this.uses.open(resource, this.#classesOf(resource), now);
     }
     // The first files that a PoP hears of are the most popular, but come before it has any evidence.
-    const earlier = this.retention.reach(0) > 1 ? this.uses.takeTurn(resources.length) : [];
+    const earlier = this.retention.isYoung ? this.uses.takeTurn(resources.length) : [];
     return [...resources, ...earlier.filter((resource) => surroundings.nearestPeer(resource))];
   }
 
@@ -403,6 +404,14 @@ export class Utility {
     return this.#named({ resource, kind, reporter: site }, (trust) => trust);
   }
 
+  /** Returns an order if a part should follow its `page`, which was replicated. The two are used together, or not at all. */
+  partOf(resource: number, page: number): ReplicationOrder | undefined {
+    const copy = this.copies.get(page);
+    if (!copy) return undefined;
+    const order = { resource, kind: copy.account.kind, reporter: copy.account.reporter, chance: copy.chance };
+    return this.#refusal(order) ? undefined : order;
+  }
+
   /**
    * Returns an order if a file that comes next in a request sequence of `reporter` should be replicated from a peer.
    */
@@ -470,14 +479,21 @@ export class Utility {
       this.#demandOrder(resource, now),
     );
     const { kind, reporter, chance } = order;
-    return { kind, chance, trust: this.copies.trustIn(kind, reporter), refusal: this.#refusal(order) };
+    const trust =
+      kind === 'forecast' ? this.forecastCredit.of(resource) : this.copies.trustIn(kind, reporter);
+    return { kind, chance, trust, refusal: this.#refusal(order) };
   }
 
   /** Requests per second that are expected here. */
   expected(resource: number, now: number): number {
     const moved = this.#inherited.get(resource);
     const inherited = moved ? moved.rate * 2 ** ((moved.at - now) / INHERITED.halfLifeS) : 0;
-    return Math.max(this.#counted(resource, now), this.anticipated(resource), inherited);
+    return Math.max(
+      this.#counted(resource, now),
+      this.anticipated(resource),
+      this.uses.rate(resource),
+      inherited,
+    );
   }
 
   /** Requests per second that only the forecast expects here, as far as it has credit. */
@@ -576,11 +592,12 @@ export class Utility {
     const { cluster, surroundings } = this.#options;
     // What only other PoPs have been asked for is left to the classes of `Sightings`, which know sweeps and live streams.
     const counts = this.#requests[resource] === 0 ? cluster.counts : this.counts;
-    const isQuiet = counts.silence(resource, now) >= Math.min(QUIET_S, this.#horizonS);
-    if (!isQuiet || requests < CLAIMED_REQUESTS.least) return false;
+    const silence = counts.silence(resource, now);
+    if (silence < Math.min(QUIET_S, this.#horizonS) || requests < CLAIMED_REQUESTS.least) return false;
     const isUnseen = cluster.sightings.requestsOf(resource) === 0;
     const site = surroundings.siteOf?.(resource) ?? 0;
-    const group = 4 * site + 2 * Number(isUnseen) + Number(requests >= CLAIMED_REQUESTS.sure);
+    const since = SILENCES_S.filter((limit) => silence >= limit).length;
+    const group = 16 * site + 8 * Number(isUnseen) + 2 * since + Number(requests >= CLAIMED_REQUESTS.sure);
     return this.forecastCredit.claim(resource, group, requests, this.#horizonS, now);
   }
 
@@ -592,7 +609,9 @@ export class Utility {
     const order = { resource, kind: 'forecast', reporter: 0, chance } as const;
     // A signal promises only the first request for a new file, which is too little utility to last in a busy store.
     if (this.#options.surroundings.sizeOf(resource) === 0) return { ...order, until: now + this.#horizonS };
-    return this.#wouldLast(resource, now) && !this.#refusal(order) ? order : counted;
+    if (!this.#wouldLast(resource, now)) return counted;
+    // If both are refused, `explainReplication` shows the likelier one.
+    return !this.#refusal(order) || (this.#refusal(counted) && chance > counted.chance) ? order : counted;
   }
 
   #countedOrder(resource: number, now: number): ReplicationOrder {
@@ -601,13 +620,13 @@ export class Utility {
     // In a store with room, an unused replica has not failed yet, and has cost only its transfer.
     const trust = this.retention.hasRoom ? 1 : this.copies.trustIn('demand');
     const byRate = 1 - Math.exp(-trust * this.#counted(resource, now) * stay);
-    const byClass = this.#chanceByClass(resource, byRate, now);
+    const byClass = this.#chanceByClass(resource, byRate, stay, now);
     const chance = Math.min(byClass, byClass ** HOPEFUL_CLASS_WEIGHT * byRate ** (1 - HOPEFUL_CLASS_WEIGHT));
     return { resource, kind: 'demand', reporter: 0, chance };
   }
 
   /** Returns the chance of use that follows from what became of similar files. */
-  #chanceByClass(resource: number, byRate: number, now: number): number {
+  #chanceByClass(resource: number, byRate: number, stay: number, now: number): number {
     const { sightings, counts } = this.#options.cluster;
     const requests = sightings.requestsOf(resource);
     // A forecast from signals or from an earlier run needs no summary.
@@ -615,10 +634,13 @@ export class Utility {
     const size = this.#options.surroundings.sizeOf(resource);
     const isFleeting = sightings.isFleeting(resource, size);
     const guess = requests < REPEATED_REQUESTS || isFleeting ? 0 : byRate;
+    // A replica lasts while the rate of its class, or its own, ranks it above what is being evicted.
+    const leastRate = (this.retention.lastingUtility(now) * (size + METADATA_BYTES)) / this.savedMs(resource);
+    const isLasting = this.#counted(resource, now) >= leastRate;
     const chance = this.uses.chance(
-      this.#classesOf(resource),
-      guess,
-      isFleeting ? 1 : this.retention.reach(size),
+      resource,
+      this.retention.hasRoom ? Number.POSITIVE_INFINITY : stay,
+      isLasting ? 0 : leastRate,
     );
     if (requests >= TELLING_REQUESTS && !isFleeting && chance >= PEER_CHANCE_MIN) return byRate;
     if (!this.#wouldLast(resource, now)) return 0;
@@ -661,7 +683,9 @@ export class Utility {
     const peerChanceMin =
       kind === 'demand' && this.retention.hasRoom ? FREE_SPACE_CHANCE_MIN : PEER_CHANCE_MIN;
     if (chance < (peer ? peerChanceMin : ORIGIN_CHANCE_MIN)) return 'unlikely';
-    const unused = reporter === 0 ? 0 : this.copies.unusedBytes(kind);
+    // Replicas for demand cost no trust until they are evicted, so their bytes need a bound of their own.
+    const isBounded = reporter !== 0 || (kind === 'demand' && !this.retention.hasRoom);
+    const unused = isBounded ? this.copies.unusedBytes(kind) : 0;
     if (unused + size > surroundings.storage * REPLICA_SHARE_MAX) return 'too-large';
     const origin = surroundings.originOf(resource);
     const savedMs = fetchMs(sourceOfMiss(peer, origin, size), size);

@@ -3,7 +3,7 @@ import { type Rate, TokenBucket } from '../core/token-bucket.ts';
 import type { PartKind } from '../placement/replication-accounts.ts';
 
 /** Prefetches per site and kind. */
-const RATES: Readonly<Record<PartKind, Rate>> = {
+export const PART_RATES: Readonly<Record<PartKind, Rate>> = {
   parts: { perSecond: 50, burst: 200 },
   segments: { perSecond: 50, burst: 200 },
   // One installation needs a document and a tarball for each of a thousand packages.
@@ -37,7 +37,7 @@ export class PartBudgets {
 
   #bucketOf({ site, kind }: Account, now: number): TokenBucket {
     const id = `${kind} ${site}`;
-    const bucket = this.#buckets.get(id) ?? new TokenBucket(RATES[kind], now);
+    const bucket = this.#buckets.get(id) ?? new TokenBucket(PART_RATES[kind], now);
     this.#buckets.set(id, bucket);
     return bucket;
   }

@@ -32,6 +32,7 @@ import { followed } from './passed-content.ts';
 import { Playback } from './playback.ts';
 import { Reader, type References } from './reader.ts';
 import type { Refresher } from './refresher.ts';
+import { ReplicatedPages } from './replicated-pages.ts';
 import { UsualVariants } from './usual-variants.ts';
 
 // Prefetching. Content often names the next requests: the parts of a page, the layers of an image, the dependencies of
@@ -41,6 +42,7 @@ import { UsualVariants } from './usual-variants.ts';
 // the style sheet when it is stored. So the font can be stored before the browser requests it. This file only proposes
 // URLs. The replicator decides which of them are fetched.
 //
+// - A page that was replicated for expected demand is scanned too, so that its parts come with it.
 // - By default, only files that a peer stores are prefetched. Prefetching from the origin needs `prefetch = true` or a
 //   preset, because a URL may work only once, or its file may be incomplete.
 // - Nothing is prefetched for a request with Authorization.
@@ -76,7 +78,10 @@ interface PrefetchChain {
   readonly accept?: string | undefined;
   /** See `Part.fields`. */
   readonly fields: Fields;
-  readonly clientHeaders: string;
+  /** Undefined for the usual ones of the site's clients. */
+  readonly clientHeaders: string | undefined;
+  /** See `Part.page`. */
+  readonly page?: Key16;
 }
 
 /** Finds the URLs that served content names, and passes them to the replicator. */
@@ -90,6 +95,7 @@ export class Prefetcher {
   readonly #dependencies: Dependencies;
   readonly #scripts: LazyScripts;
   readonly #live: LivePlaylists;
+  readonly #pages: ReplicatedPages;
   readonly #sizes = new ImageSizes();
   readonly #playback = new Playback();
   /** Parts whose own parts are prefetched when they arrive. */
@@ -106,6 +112,7 @@ export class Prefetcher {
     this.#dependencies = new Dependencies(context, fills, this.reader, (from, keys, fields) =>
       this.#order('dependencies', from, keys, { isLocal: false, fields, clientHeaders: '' }),
     );
+    this.#pages = new ReplicatedPages(context.deps.clock);
     this.#scripts = new LazyScripts(context, fills);
     this.#live = new LivePlaylists(context.deps.clock, (resolved) =>
       this.#checkLive(resolved).catch(this.#failed),
@@ -174,20 +181,27 @@ export class Prefetcher {
       .catch(this.#failed);
   }
 
-  /** Handles a response that was stored without a client's request. */
-  fetched(resolved: Resolved, replica: Replica): void {
+  /** Handles a response that was stored without a client's request. See `ReplicationOptions.withParts`. */
+  fetched(resolved: Resolved, replica: Replica, withParts = false): void {
     this.#awaited.get(resolved.key16)?.();
     this.#dependencies.fetched(resolved, replica);
     const chain = this.#ordered.get(resolved.key16);
     this.#ordered.delete(resolved.key16);
-    // Browsers load the parts of a style sheet immediately, but not those of a prefetched page or a playlist.
-    if (chain && replica.status === 200 && formatOf(resolved.path, replica.headers) === 'css')
-      this.#scan(resolved, this.#context.contentOf(replica), chain).catch(this.#failed);
+    // Browsers load the parts of a style sheet immediately, but not those of a page or a playlist that is itself a part.
+    const format = replica.status === 200 && formatOf(resolved.path, replica.headers);
+    const scan = (from: PrefetchChain): Promise<unknown> =>
+      this.#scan(resolved, this.#context.contentOf(replica), from).catch(this.#failed);
+    if (chain && format === 'css') void scan(chain);
+    if (withParts && format === 'html' && this.#context.prefetches(resolved.site)) {
+      const start = { depth: 0, isLocal: false, fields: [], clientHeaders: undefined, page: resolved.key16 };
+      this.#pages.add(() => scan(start));
+    }
   }
 
   close(): void {
     this.#live.close();
     this.#scripts.close();
+    this.#pages.close();
   }
 
   async #scan(resolved: Resolved, content: Content, chain: PrefetchChain): Promise<References | undefined> {
@@ -298,7 +312,7 @@ export class Prefetcher {
     kind: PartKind,
     { site }: Resolved,
     keys: readonly ResourceKey[],
-    { isLocal, fields, clientHeaders, accept }: Omit<PrefetchChain, 'depth'>,
+    { isLocal, fields, clientHeaders, accept, page }: Omit<PrefetchChain, 'depth'>,
   ): Key16[] {
     const { deps, audience } = this.#context;
     if (!audience.allowsSelf(site)) return [];
@@ -309,8 +323,12 @@ export class Prefetcher {
         key,
         key16: key16Of(key, site.secret),
         site: site.id,
+        page,
         fields,
-        clientHeaders: withAccept(clientHeaders, accept && browserAccept(key, accept)),
+        clientHeaders:
+          clientHeaders === undefined
+            ? undefined
+            : withAccept(clientHeaders, accept && browserAccept(key, accept)),
         // A query may identify the client, unless a page for all clients names it, as in `app.css?v=7`.
         isLocal: isLocal || (key.includes('?') && !CODE_OR_FONT.test(key)),
       }));
@@ -321,6 +339,7 @@ export class Prefetcher {
         hasSource(part.key16) &&
         !this.#cacheability.isFutile(part),
     );
+    if (page) this.#pages.ordered(missing.length);
     if (missing.length > 0) deps.prefetch(missing);
     return missing.map(({ key16 }) => key16);
   }

@@ -93,7 +93,7 @@ export class ReplicaFills {
     if (!stored || (stored.lifetimeMs === 0 && !isAnnounced)) return undefined;
     const { file } = stored;
     if (file && bytes > stored.replica.size) await (await readerOf(file))?.copy(Math.min(bytes, file.size));
-    prefetcher.fetched(outgoing.resolved, stored.replica);
+    prefetcher.fetched(outgoing.resolved, stored.replica, options.withParts);
     refresher.watch(stored, deps.demand.now());
     return replica;
   }

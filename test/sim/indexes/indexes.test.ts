@@ -13,7 +13,9 @@ afterEach(() => world.stop());
 // Virtual time would not wait for a parser that is being loaded.
 beforeAll(() =>
   Promise.all(
-    ['feeds', 'apt', 'oci', 'npm', 'xz'].map((name) => import(`../../../node/http/formats/${name}.ts`)),
+    ['feeds', 'apt', 'oci', 'npm', 'xz', 'html', 'css'].map(
+      (name) => import(`../../../node/http/formats/${name}.ts`),
+    ),
   ),
 );
 
@@ -46,6 +48,20 @@ describe('A watched feed', () => {
     for (const { headers } of world.seen) expect(headers.get('sec-purpose')).toBe('prefetch');
     expect(await world.everywhere('/files/new', BROWSER)).toEqual(HITS);
     expect(world.fetched(/files/)).toEqual(['/files/new']);
+  });
+
+  it.each([
+    [true, ['/files/a.css', '/files/a.png', '/files/b.png']],
+    [undefined, []],
+  ])('with prefetch = %s brings a new page with the parts %j', async (prefetch, parts) => {
+    await start(3, { prefetch });
+    const body = '<link rel=stylesheet href=/files/a.css><img src=/files/a.png><img src="/files/no?token=1">';
+    world.files.set('/page', { body, type: 'text/html' });
+    world.files.set('/files/a.css', { body: 'p { background: url(b.png) }', type: 'text/css' });
+    publish('/page');
+    await world.pass(20);
+    expect(world.fetched(/files/)).toEqual(parts);
+    for (const path of ['/page', ...parts]) expect(await world.everywhere(path, BROWSER), path).toEqual(HITS);
   });
 
   it('is checked after a purge of any page of its site', async () => {

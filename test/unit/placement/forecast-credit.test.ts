@@ -56,6 +56,20 @@ describe('A forecast for files without recent requests', () => {
     expect([true, true].map(day)).toEqual([0, 500]);
   });
 
+  it('keeps its credit for the next peak although the forecasts that linger after each one fail', () => {
+    const { utility, clock, forecast } = createPop();
+    const peak = { site: SITE, region: 'eu' as RegionId, bytes: 1e4, size: 1e4, shareable: true };
+    utility.request(FILES.map((key16, clientPrefix) => ({ ...peak, key16, clientPrefix, at: clock.now })));
+    for (const hours of [0.5, 3, 3.5]) {
+      clock.now += hours * HOUR_MS;
+      forecast();
+    }
+    clock.now += 4 * HOUR_MS;
+    utility.expect([], HORIZON_MS, clock.now);
+    clock.now += 11 * HOUR_MS;
+    expect(forecast()).toBe(500);
+  });
+
   it('replicates a file of which a signal promises only the first request', () => {
     expect(createPop().forecast(0.9, 0)).toBe(500);
     expect(createPop().forecast(0.1, 0)).toBe(0);

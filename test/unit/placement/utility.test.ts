@@ -230,6 +230,48 @@ describe('Utility', () => {
     expect(Math.min(...utility.weights.sums.actual)).toBeGreaterThan(0);
   });
 
+  it('explains that a forecast has lost its credit, if nothing else speaks for a replica', () => {
+    const { cluster, utility } = createUtility();
+    const forecasts = Array.from({ length: 50 }, (_, resource) => [resource, 0.01] as const);
+    const seen = { requests: 1, kind: 0, clients: [1, 0] } as const;
+    cluster.sightings.add(
+      forecasts.map(([resource]) => ({ resource, ...seen })),
+      0,
+    );
+    for (const now of [1e6, 1e6 + 3_600]) utility.setForecasts(forecasts, 1_800, now);
+    expect(utility.explainReplication(5, 1e6 + 3_600)).toMatchObject({
+      kind: 'forecast',
+      trust: expect.closeTo(0.02, 2),
+      refusal: 'unlikely',
+    });
+  });
+
+  it('values a file that one client wanted elsewhere by how soon similar files were wanted here', () => {
+    const { cluster, utility } = createUtility({ storage: 1e9, sizeOf: () => 40_000 });
+    const report = (resources: number[], now: number) => {
+      cluster.add(
+        1,
+        resources.map((resource) => [resource, 1]),
+        now,
+      );
+      cluster.sightings.add(
+        resources.map((resource) => ({ resource, requests: 1, kind: 0, clients: [1 << resource, 0] })),
+        now,
+      );
+      utility.reported(resources, now);
+    };
+    // The store is full of files that are worth more per byte than one request elsewhere suggests.
+    utility.retention.evicted(70_000, 1e-7, 1_000);
+    report(
+      Array.from({ length: 20 }, (_, resource) => resource),
+      1_000,
+    );
+    expect(utility.demandElsewhere(19, 1_000)).toBeUndefined();
+    for (const resource of [0, 1, 2]) utility.count(resource, 1_010 + 5 * resource);
+    report([20], 1_030);
+    expect(utility.demandElsewhere(20, 1_030)?.kind).toBe('demand');
+  });
+
   it('explains a refused replication by its chance, the trust and the reason', () => {
     const { utility } = createUtility();
     expect(utility.explainReplication(5, 600)).toMatchObject({
@@ -285,18 +327,26 @@ describe('CopyAccounts', () => {
 
   const order = { kind: 'demand', reporter: 0, chance: 0.5 } as const;
 
+  it('judges a replica for demand when it is used or evicted, and not while it waits', () => {
+    const copies = new ReplicationAccounts();
+    for (let resource = 0; resource < 500; resource += 1) copies.add(resource, order, 100, 0);
+    expect(copies.trustIn('demand')).toBe(0.5);
+    copies.evicted(0);
+    expect(copies.trustIn('demand')).toBeLessThan(0.5);
+  });
+
   it('lowers trust when most replicas stay unused, and raises it when most are used', () => {
     const copies = new ReplicationAccounts();
     const copy = (usedOfTen: number) => {
       for (let i = 0; i < 1_000; i += 1) {
-        copies.add(i, order, 100, 0);
+        copies.add(i, { ...order, kind: 'companions' }, 100, 0);
         if (i % 10 < usedOfTen) copies.used(i, 100);
       }
     };
     copy(3);
-    expect(copies.trustIn('demand')).toBe(0.01);
+    expect(copies.trustIn('companions')).toBe(0.01);
     copy(8);
-    expect(copies.trustIn('demand')).toBeGreaterThan(0.9);
+    expect(copies.trustIn('companions')).toBeGreaterThan(0.9);
   });
 
   it('counts bytes as used, evicted or waiting, by the size that arrived', () => {
@@ -317,9 +367,9 @@ describe('CopyAccounts', () => {
 
   it('restores the trust when a replication fails', () => {
     const copies = new ReplicationAccounts();
-    copies.add(1, order, 100, 0);
+    copies.add(1, { ...order, kind: 'companions' }, 100, 0);
     copies.cancelled(1);
-    expect(copies.trustIn('demand')).toBeCloseTo(0.5, 10);
+    expect(copies.trustIn('companions')).toBeCloseTo(1, 10);
   });
 });
 

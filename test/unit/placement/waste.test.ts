@@ -33,7 +33,8 @@ function createPop() {
     );
     for (const request of requests) window.observe(request);
     at += 30_000;
-    const copies = utility.fold(window.close(at, CAPACITIES), 2).length;
+    utility.fold(window.close(at, CAPACITIES), 2);
+    const copies = utility.replicateReported(utility.reported, at).length;
     return { copies, follow: () => utility.request(requests.map((request) => ({ ...request, at }))) };
   };
 }
