@@ -210,7 +210,7 @@ describe('A public response for clients with cookies', () => {
     ['at once', open],
     ['in chunks', chunked],
   ])('costs a crowd two requests in each lifetime if it arrives %s', async (_, handler) => {
-    const { get, under, senders } = await begin(handler, '', { options: { collapseTimeoutMs: 60_000 } });
+    const { get, under, senders } = await begin(handler);
     const crowd = () => Promise.all(Array.from({ length: 12 }, () => get(VISITOR)));
     await crowd();
     under.demand.push(4e10);
@@ -229,17 +229,12 @@ describe('A public response for clients with cookies', () => {
   });
 
   it('costs a crowd at most two requests for each variant', async () => {
-    const { get, origin } = await begin(
-      ({ headers }, response) => {
-        setTimeout(
-          () =>
-            response.writeHead(200, { ...STATIC, vary: 'Accept-Language' }).end(headers['accept-language']),
-          50,
-        );
-      },
-      '',
-      { options: { collapseTimeoutMs: 60_000 } },
-    );
+    const { get, origin } = await begin(({ headers }, response) => {
+      setTimeout(
+        () => response.writeHead(200, { ...STATIC, vary: 'Accept-Language' }).end(headers['accept-language']),
+        50,
+      );
+    });
     const languages = Array.from({ length: 30 }, (_, at) => ['de', 'en', 'fr'][at % 3]!);
     expect(await Promise.all(languages.map((one) => get({ ...VISITOR, 'accept-language': one })))).toEqual(
       languages,

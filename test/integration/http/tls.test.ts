@@ -21,8 +21,7 @@ beforeEach(async () => {
     const proto = String(message.headers['x-forwarded-proto']);
     response.writeHead(200, { 'cache-control': 'max-age=60' }).end(proto);
   });
-  // On a busy machine, a response can take longer than the default, and each waiting client then asks the origin itself.
-  under = await startEdge({ origin: origin.url, options: { collapseTimeoutMs: 600_000 } });
+  under = await startEdge({ origin: origin.url });
   listener = await under.edge.listen('127.0.0.1', 0, ONE);
 });
 afterEach(async () => {

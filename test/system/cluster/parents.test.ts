@@ -35,7 +35,7 @@ describe('A parent, with HTTP threads, cookies and originAuth,', () => {
       flags: (pop) => {
         const secrets = stage.folder('secrets');
         writeFiles(secrets, { key: `${pop}` });
-        return [...AS_SHIPPED, '--secrets-directory', secrets, '--http-collapse-timeout', '1m'];
+        return [...AS_SHIPPED, '--secrets-directory', secrets];
       },
     });
     stage.defer(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
