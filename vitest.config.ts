@@ -8,13 +8,15 @@ process.env.NODE_COMPILE_CACHE ??= join(import.meta.dirname, 'node_modules/.cach
 
 /** Files that take long although they are small. If one started last, the other workers would be idle. */
 const SLOW =
-  /\/(real|fronts|docs|cluster|rules|consensus)\/[^/]+$|\/(demo|dashboard|install|faults|state|startup|acme)\.test/;
+  /\/(real|fronts|docs|cluster|rules|consensus)\/[^/]+$|\/(demo|dashboard|install|faults|state|startup|acme|mission)\.test/;
 
 /** Without earlier durations, as in CI, vitest runs project after project, and judges a file by its size. */
 class SlowFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const rank = ({ moduleId, project }: TestSpecification) =>
-      Number(!(['system', 'sim', 'compat'].includes(project.name) && SLOW.test(moduleId)));
+      project.name === 'long'
+        ? -1
+        : Number(!(['system', 'sim', 'compat'].includes(project.name) && SLOW.test(moduleId)));
     return (await super.sort(files)).sort((a, b) => rank(a) - rank(b));
   }
 }
@@ -31,7 +33,7 @@ const project = (
   name: string,
   testTimeout: number,
   isolate = true,
-  files: { include?: string[]; exclude?: string[] } = {},
+  files: { include?: string[]; exclude?: string[]; env?: Record<string, string> } = {},
 ) => ({
   test: {
     name,
@@ -44,12 +46,16 @@ const project = (
       : [],
     hookTimeout: testTimeout,
     // Polling a daemon costs much more than polling an object.
-    expect: { poll: { timeout: 20_000, interval: ['system', 'compat'].includes(name) ? 150 : 50 } },
+    expect: { poll: { timeout: 20_000, interval: ['system', 'compat', 'long'].includes(name) ? 150 : 50 } },
     pool: 'forks' as const,
     // Node loads the sources itself, as in a daemon. Vite's runner is slower, and needed only for `vi.mock`.
     experimental: { viteModuleRunner: name === 'isolated', nodeLoader: false },
   },
 });
+
+/** The file whose long tests `.ci/run` has chosen. Its cases take turns by a number that is independent of that choice. */
+const LONG_FILES = process.env.TEST_LONG_FILE ? [process.env.TEST_LONG_FILE] : [];
+const LONG_ENV = { TEST_LONG: '1', TEST_TURN: process.env.TEST_LONG_TURN ?? 'all' };
 
 export default defineConfig({
   test: {
@@ -64,10 +70,13 @@ export default defineConfig({
       project('integration', 180_000, false, { exclude: ISOLATED }),
       // These get a process each.
       project('isolated', 180_000, true, { include: ISOLATED }),
-      project('sim', 240_000),
+      project('sim', 240_000, true, { exclude: LONG_FILES }),
       project('e2e', 300_000),
       project('compat', 180_000),
-      project('system', 600_000, true, { exclude: filesOutOfTurn(process.env.TEST_TURN) }),
+      project('system', 600_000, true, {
+        exclude: [...filesOutOfTurn(process.env.TEST_TURN), ...LONG_FILES],
+      }),
+      project('long', 600_000, true, { include: LONG_FILES, env: LONG_ENV }),
     ],
   },
 });

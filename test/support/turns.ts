@@ -1,43 +1,48 @@
-/**
- * Slow test files that take turns in `.ci/run`, in groups of about equal cost. Those of caching, privacy, purges,
- * consensus and earlier releases do not belong here, because every commit must pass them.
- */
-export const TURNS: readonly (readonly string[])[] = [
-  [
-    'dashboard',
-    'real/repositories',
-    'disk-faults',
-    'preload/preload',
-    'real/failover',
-    'telemetry',
-    'first-hours',
-    'coming-from',
-  ],
-  [
-    'docs/docs',
-    'cluster/years',
-    'sites',
-    'hardship',
-    'real/hls',
-    'differential/forecasts',
-    'real/s3',
-    'advice',
-  ],
-  [
-    'startup',
-    'acme',
-    'forecasting/trainer',
-    'maintenance/cluster',
-    'store',
-    'fronts/nginx',
-    'demo',
-    'alert-rules',
-  ],
-].map((names) => names.map((name) => `test/system/${name}.test.ts`));
+// `.ci/run` has time for only some of the slow tests. It derives the number `TEST_TURN` from the commit, which chooses them.
 
-/** Returns the files that are left out for a value of `TEST_TURN`. */
-export function filesOutOfTurn(turn = 'all'): string[] {
-  if (turn === 'all') return [];
+/** Slow system tests. Those of the mission, caching, privacy, purges and earlier releases do not belong here. */
+export const SLOW_FILES: readonly string[] = [
+  'dashboard',
+  'disk-faults',
+  'telemetry',
+  'first-hours',
+  'real/repositories',
+  'preload/preload',
+  'real/failover',
+  'coming-from',
+  'docs/docs',
+  'sites',
+  'real/s3',
+  'advice',
+  'cluster/years',
+  'hardship',
+  'real/hls',
+  'differential/forecasts',
+  'startup',
+  'acme',
+  'maintenance/cluster',
+  'alert-rules',
+  'forecasting/trainer',
+  'store',
+  'fronts/nginx',
+  'demo',
+].map((name) => `test/system/${name}.test.ts`);
+const SLOW_FILES_PER_TURN = 4;
+
+/** Returns the `count` items whose turn it is. Without a turn, or with `all`, it returns all. */
+export function inTurn<T>(items: readonly T[], count: number, turn = process.env.TEST_TURN ?? 'all'): T[] {
+  if (turn === 'all') return [...items];
   if (!/^\d+$/.test(turn)) throw new Error(`TEST_TURN is "${turn}", but must be a whole number or "all"`);
-  return TURNS.filter((_, at) => at !== Number(turn) % TURNS.length).flat();
+  const groups = Math.ceil(items.length / count);
+  return items.filter((_, at) => Math.floor(at / count) === Number(turn) % groups);
 }
+
+export const filesOutOfTurn = (turn?: string): string[] =>
+  SLOW_FILES.filter((file) => !inTurn(SLOW_FILES, SLOW_FILES_PER_TURN, turn).includes(file));
+
+/** Returns the seeds from 1 to `all`, or the `count` of them whose turn it is. */
+export const seedsInTurn = (all: number, count: number): number[] =>
+  inTurn(
+    Array.from({ length: all }, (_, at) => at + 1),
+    count,
+  );

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { collectGarbage } from '../../../node/platform/garbage.ts';
 import type { DecidedState } from '../../../protocol/consensus/decision/state.ts';
 import { IS_LONG } from '../../support/programs.ts';
+import { inTurn } from '../../support/turns.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 import { BoundsChecker } from './checkers/bounds.ts';
 import { FAULTS, type Fault } from './draw.ts';
@@ -27,9 +28,12 @@ const NOTICED_WITHIN = 20;
 const RATED_SEEDS = 4;
 
 describe('Simulated cluster', () => {
-  it.runIf(IS_LONG).each(PINNED)('keeps all invariants for seed %i, which once failed', async (seed) => {
-    expect((await new Scenario({ seed }).run()).broken, again(seed)).toBeUndefined();
-  });
+  it.runIf(IS_LONG).each(inTurn(PINNED, 2))(
+    'keeps all invariants for seed %i, which once failed',
+    async (seed) => {
+      expect((await new Scenario({ seed }).run()).broken, again(seed)).toBeUndefined();
+    },
+  );
 
   it.each(PINNED_SIZES)(
     'keeps all invariants for seed %i with %i PoPs, which once failed',
@@ -92,7 +96,7 @@ describe('Simulated cluster', () => {
 });
 
 describe.runIf(IS_LONG)('Cluster simulation', () => {
-  it.each(MUTATIONS)('detects the mutation $name', async (mutation) => {
+  it.each(inTurn(MUTATIONS, 1))('detects the mutation $name', async (mutation) => {
     let [caught, tried] = [0, 0];
     for (; tried < NOTICED_WITHIN && (caught === 0 || tried < RATED_SEEDS); tried += 1)
       caught += (await hunt(mutation, 1, mutation.seed + tried)).caught;

@@ -3,13 +3,14 @@ import { ActiveCharter } from '../../../node/cluster/charter.ts';
 import { Members } from '../../../node/cluster/members.ts';
 import { Census } from '../../../node/p2p/network/census.ts';
 import { IS_LONG } from '../../support/programs.ts';
+import { seedsInTurn } from '../../support/turns.ts';
 import { reportOf } from './run.ts';
 import { Operations } from './scenario.ts';
 
 afterEach(() => void vi.restoreAllMocks());
 
 it('a cluster outlives its machines', async () => {
-  for (let seed = 1; seed <= (IS_LONG ? 200 : 2); seed += 1)
+  for (const seed of IS_LONG ? seedsInTurn(200, 10) : [1, 2])
     expect(reportOf({ seed }, await new Operations({ seed }).run())).toBe('');
 });
 

@@ -1,12 +1,13 @@
 import { expect, it, onTestFinished } from 'vitest';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import { IS_LONG } from '../../support/programs.ts';
+import { seedsInTurn } from '../../support/turns.ts';
 import { SeededDraws } from '../world/random.ts';
 import { charterKey } from './apply.ts';
 import { type Machine, versionIn } from './fleet.ts';
 import { blocking, liesIn, startFleet } from './lies.ts';
 
-const SEEDS = Array.from({ length: IS_LONG ? 150 : 2 }, (_, at) => at + 1);
+const SEEDS = IS_LONG ? seedsInTurn(150, 10) : [1, 2];
 const ROUNDS = 3;
 
 it.each(SEEDS)(

@@ -1,9 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import { IS_LONG } from '../../support/programs.ts';
+import { seedsInTurn } from '../../support/turns.ts';
 import { reportOf } from './run.ts';
 import { type Outcome, runScenario } from './scenario.ts';
 
-const SEEDS = IS_LONG ? Array.from({ length: 32 }, (_, at) => at + 1) : [4, 6, 8, 3];
+/** Together, these use all of `FEATURES`. `.ci/run` adds fresh seeds. */
+const USUAL_SEEDS = [4, 6, 8, 3];
+const SEEDS = IS_LONG ? [...new Set([...USUAL_SEEDS, ...seedsInTurn(32, 4)])] : USUAL_SEEDS;
 const FEATURES = [
   'shielded requests',
   'shielded personal responses',

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { IS_LONG } from '../../support/programs.ts';
+import { seedsInTurn } from '../../support/turns.ts';
 import { playSteering, swingOf } from './run.ts';
 import {
   CAPACITY,
@@ -70,12 +71,9 @@ describe('Shares', () => {
     expect(new Set(await cluster.pass(60, () => cluster.shareOf(0, 0)))).toEqual(new Set([1]));
   });
 
-  it.each(Array.from({ length: IS_LONG ? 40 : 2 }, (_, seed) => seed + 1))(
-    'settle under the faults of seed %i',
-    async (seed) => {
-      expect(await playSteering(seed)).toEqual([]);
-    },
-  );
+  it.each(IS_LONG ? seedsInTurn(40, 10) : [1, 2])('settle under the faults of seed %i', async (seed) => {
+    expect(await playSteering(seed)).toEqual([]);
+  });
 });
 
 describe('Health', () => {

@@ -1,20 +1,25 @@
 import { existsSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { filesOutOfTurn, TURNS } from '../../support/turns.ts';
+import { filesOutOfTurn, inTurn, SLOW_FILES } from '../../support/turns.ts';
 
-describe('The test files that take turns in CI', () => {
-  it('exist, and each runs in exactly one of successive turns', () => {
-    for (const file of TURNS.flat()) {
+describe('The tests that take turns in CI', () => {
+  it('exist, and each runs in exactly one of six successive turns', () => {
+    const turns = ['100', '101', '102', '103', '104', '105'];
+    for (const file of SLOW_FILES) {
       expect(existsSync(file), file).toBe(true);
       expect(
-        TURNS.filter((_, at) => !filesOutOfTurn(String(100 + at)).includes(file)),
+        turns.filter((turn) => !filesOutOfTurn(turn).includes(file)),
         file,
       ).toHaveLength(1);
     }
   });
 
+  it('include those of an incomplete last group', () => {
+    expect(['0', '1', '2'].map((turn) => inTurn([1, 2, 3], 2, turn))).toEqual([[1, 2], [3], [1, 2]]);
+  });
+
   it('all run by default, and a mistyped turn is refused', () => {
-    expect(filesOutOfTurn()).toEqual([]);
+    expect(filesOutOfTurn('all')).toEqual([]);
     expect(() => filesOutOfTurn('al')).toThrow('TEST_TURN');
   });
 });

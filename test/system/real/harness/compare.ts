@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import type { Result } from '../../../../node/admin/rpc/methods/methods.ts';
 import { startCluster, type TestCluster } from '../../../e2e/cluster.ts';
 import { IS_LONG, installed } from '../../../support/programs.ts';
+import { inTurn } from '../../../support/turns.ts';
 import { Relay } from '../relay.ts';
 import { AS_SHIPPED } from '../shipped.ts';
 import { httpPortOf, untilActivated } from '../site.ts';
@@ -188,7 +189,15 @@ function withSites(charter: string, sites: Iterable<Site>): string {
 
 /** Declares a test for each program: its scenario must go the same way through a cluster as directly, in every mode. */
 export function compare(all: readonly Program[]): void {
-  const programs = all.filter(({ long }) => IS_LONG || !long);
+  const programs = all.filter(
+    (one) =>
+      !one.long ||
+      (IS_LONG &&
+        inTurn(
+          all.filter(({ long }) => long),
+          1,
+        ).includes(one)),
+  );
   describe.runIf(programs.length > 0)('Through three PoPs as directly', () => {
     const shared = new Stage();
     let starting: Promise<Sites>;
