@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { CANARY_MAX_MS, CANARY_MIN_MS } from '../../protocol/admin/canary/reports.ts';
+import { mergeHistories } from '../../protocol/admin/operator/history.ts';
 import { codeOf, PresageError } from '../../protocol/core/errors.ts';
 import { rpcClient } from '../admin/rpc/client.ts';
 import { CHARTER_KEY_VARIABLE, loadConfig } from '../config/config.ts';
@@ -10,7 +11,7 @@ import type { LogFormat } from '../ingest/logs/log-reader.ts';
 import { systemClock } from '../platform/clock.ts';
 import { type CommandIo, counted, jsonText, printable, span } from '../platform/terminal.ts';
 import { meansCluster, signerOf } from './apply/access.ts';
-import { chooseRevision, recall } from './apply/base.ts';
+import { chooseRevision, historiesOf, recall, repeatedRollback } from './apply/base.ts';
 import { type ClusterChange, ClusterTarget } from './apply/cluster.ts';
 import { loggedRequests } from './apply/logged-requests.ts';
 import { type ApplyProgress, type RunResult, runChange } from './apply/run.ts';
@@ -21,6 +22,7 @@ import { canaryLines, outcomeLines, planLines } from './apply/text.ts';
 import { type DaemonOptions, dataDirOf, duration, integer } from './daemon-options.ts';
 import { logFormat } from './log-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
+import { agrees, isAtTerminal } from './questions.ts';
 import { type ViaOptions, withVia } from './via.ts';
 
 const CANARY_MS = 7_000;
@@ -86,6 +88,8 @@ interface Subject {
   /** For messages. */
   readonly name: string;
   readonly warnings: readonly string[];
+  /** Whether a person is asked about risks, who would otherwise have to repeat the command with `--force`. */
+  readonly asks?: boolean;
   open(run: string): Promise<ApplyTarget>;
 }
 
@@ -112,15 +116,17 @@ export function rollbackCommand(command: Command, io: CommandIo, ending: Ending)
   command
     .description(
       'Apply an earlier version that the PoPs have kept, as a new version and with all checks of `presage apply`. ' +
-        'Your charter in TOML stays as it is. A standalone PoP gets its earlier configuration file back.',
+        'Your charter in TOML stays as it is. A standalone PoP gets its earlier configuration file back. ' +
+        'At a terminal, it asks about risks, and before it undoes a rollback.',
     )
     .argument('[VERSION]', 'Version from `presage changes` [the one before the active one]', integer(1));
   withAccess(withRollout(command), io, 'Configuration file of the standalone PoP')
     .addHelpText('after', HELP)
     .action((version: number | undefined, options: ApplyOptions) => {
       const name = version === undefined ? 'the earlier version' : `version ${version}`;
-      const open = (run: string) => earlierTarget(run, version, options, io);
-      return end(apply({ name, warnings: [], open }, options, io), ending);
+      const asks = isAtTerminal(io) && !options.json && !options.force && !options.dryRun;
+      const open = (run: string) => earlierTarget(run, version, asks && version === undefined, options, io);
+      return end(apply({ name, warnings: [], asks, open }, options, io), ending);
     });
 }
 
@@ -213,6 +219,7 @@ async function apply(subject: Subject, options: ApplyOptions, io: CommandIo): Pr
     clock: systemClock,
     dryRun,
     force,
+    accepts: subject.asks ? () => agrees('Accept these risks?', io) : undefined,
     canaryMs: options.now ? undefined : trial,
     wantsCanary: options.trial !== undefined || options.on !== undefined,
     isUrgent: options.now === true,
@@ -257,12 +264,26 @@ async function targetOf(
 async function earlierTarget(
   run: string,
   version: number | undefined,
+  asks: boolean,
   options: ApplyOptions,
   io: CommandIo,
 ): Promise<ApplyTarget> {
+  const confirm = async (revisions: Parameters<typeof repeatedRollback>[0]) => {
+    const question = repeatedRollback(revisions);
+    if (question && !(await agrees(question, io)))
+      throw new PresageError('CANCELLED', 'nothing was changed', {
+        remedy: '`presage changes` lists the versions.',
+      });
+  };
   if (await meansCluster(options, io)) {
     const signer = await signerOf(options, io);
     const link = await connect(signer, options.via);
+    try {
+      if (asks) await confirm(mergeHistories(await historiesOf(link)));
+    } catch (error) {
+      await link.close();
+      throw error;
+    }
     return new ClusterTarget(
       link,
       signer,
@@ -272,6 +293,7 @@ async function earlierTarget(
   const dataDir = dataDirOf(options, io);
   const client = rpcClient(dataDir);
   const { changes } = await client.call('changes', {});
+  if (asks) await confirm(changes);
   const { hash } = chooseRevision(changes, changes[0]?.version ?? 0, version);
   const { path } = await client.call('apply.recall', { hash });
   return new StandaloneTarget(run, path, readToml(path), dataDir);

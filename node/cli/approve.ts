@@ -14,6 +14,7 @@ import {
 } from './certificate-options.ts';
 import { duration } from './daemon-options.ts';
 import { retireDisplaced } from './members.ts';
+import { agrees, isAtTerminal } from './questions.ts';
 
 const TIMEOUT_MS = 30_000;
 
@@ -81,10 +82,10 @@ async function approve(
     (one) => !requests.some(({ pop, fields }) => [pop, fields.name].includes(one)),
   );
   const candidates = await Promise.all(requests.map((one) => approval.draft(one, fieldsOf(options), force)));
-  const asks =
-    'isTTY' in io.stdin && io.stdin.isTTY === true && requests.some(({ pop }) => !wanted.includes(pop));
+  const asks = isAtTerminal(io) && requests.some(({ pop }) => !wanted.includes(pop));
   const shown = `${candidates.map(printCertificate).join('\n\n')}\n\n`;
-  if (asks) await confirm(`${shown}Did \`presage join\` print the same peer id on each machine? [y/N] `, io);
+  if (asks && !(await agrees(`${shown}Did \`presage join\` print the same peer id on each machine?`, io)))
+    throw new PresageError('CANCELLED', 'nothing was approved');
   const { founded } = await approval.grant(candidates);
   const approved = candidates.map((one) => ({ ...one.certificate, changes: changesOf(one) }));
   const names = approved.map(({ name }) => name).join(', ');
@@ -115,11 +116,3 @@ async function approvedBefore(options: ApproveOptions): Promise<Set<string>> {
 }
 
 /** Throws `CANCELLED` unless the answer is yes. */
-async function confirm(question: string, io: CommandIo): Promise<void> {
-  io.stderr.write(question);
-  for await (const line of io.stdin) {
-    if (/^y(es)?$/i.test(Buffer.from(line).toString().trim())) return;
-    break;
-  }
-  throw new PresageError('CANCELLED', 'nothing was approved');
-}

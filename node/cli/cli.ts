@@ -6,8 +6,8 @@ import { RETIRED_KEYS } from '../config/retired.ts';
 import { findCommit } from '../platform/commit.ts';
 import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
-import { groupCommands } from './command-groups.ts';
-import { ask, type DaemonOptions, dataDirOf, integer, repeated, withDaemon } from './daemon-options.ts';
+import { arrangeHelp } from './command-groups.ts';
+import { integer, repeated, withDaemon } from './daemon-options.ts';
 import { withLogOptions } from './log-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
 import { optionWarnings } from './option-warnings.ts';
@@ -66,7 +66,7 @@ export async function defineCommands(
     const { addRpcCommands } = await import('./rpc-commands.ts');
     addRpcCommands(program, io, exit);
   }
-  groupCommands(program);
+  arrangeHelp(program, args.includes('--all'));
   return program;
 }
 
@@ -309,12 +309,15 @@ With an Ed25519 key, sign the same five lines with the private key, and tokens w
 
 function dashboardCommand(program: Command, io: CommandIo): void {
   withDaemon(program.command('dashboard').summary('Print the dashboard URL with its access token'))
-    .description('Print the dashboard URL with its access token. The daemon needs `rpc.listen` (--rpc).')
+    .description(
+      "Print the dashboard URL with its access token. With the operator's directory, serve the dashboard on this computer " +
+        'until Ctrl-C. On a PoP, the daemon serves it, and needs `rpc.listen` (--rpc).',
+    )
     .option('--read-only', 'With a token that cannot purge, drain or change anything')
-    .action(async (options: DaemonOptions & { readOnly?: boolean }) => {
-      const { dashboardLink } = await import('../admin/rpc/dashboard-link.ts');
-      const link = await dashboardLink(dataDirOf(options, io), options.readOnly);
-      io.stdout.write(`${options.json ? jsonText({ link }) : link}\n`);
+    .option('--port <N>', "Loopback port on the operator's computer [a free one]", integer(1, 65_535))
+    .action(async (options: import('./dashboard.ts').DashboardOptions) => {
+      const { dashboard } = await import('./dashboard.ts');
+      await dashboard(options, io);
     });
 }
 
@@ -346,8 +349,11 @@ function ingestCommand(program: Command, io: CommandIo, exit: (code: number) => 
     .argument('<FILE...>', 'Access logs, plain, gzip or zstd; - for standard input')
     .option('--host <NAME>', 'Host name of lines without one')
     .action(async (files: string[], options: import('./ingest.ts').IngestOptions) => {
-      const { ingest } = await import('./ingest.ts');
-      exit(await ingest(files, options, io));
+      const [{ ingest }, { withClient }] = await Promise.all([
+        import('./ingest.ts'),
+        import('./pop-client.ts'),
+      ]);
+      exit(await withClient(options, io, (client) => ingest(client, files, options, io)));
     });
 }
 
@@ -355,19 +361,32 @@ function configCommand(program: Command, io: CommandIo): void {
   withConfiguration(program.command('config').summary('Print the effective configuration and its sources'))
     .description('Print the configuration that `start` would use, and the source of each value.')
     .option('--running', 'Print the configuration of the running daemon instead')
+    .addOption(
+      new Option(
+        '--on <NAME>',
+        "The same for this PoP of the cluster, from the operator's directory",
+      ).implies({ running: true }),
+    )
     .option('--json', 'Print the result as JSON')
-    .action(async (options: Record<string, unknown> & { running?: boolean; json?: boolean }) => {
+    .action(async (options: Record<string, unknown> & { running?: boolean; json?: boolean; on?: string }) => {
       const explained = effective(options, io);
       const warn = (warning: string) => io.stderr.write(`warning: ${printable(warning)}\n`);
       explained.warnings.forEach(warn);
-      const { json } = options;
+      const { json, on } = options;
       if (!options.running) {
         const { sites } = (await import('../cluster/standalone.ts')).previewCharter(explained.config);
         (await import('../../protocol/sites/warnings.ts')).siteWarnings(sites).forEach(warn);
       }
       const { print = jsonText } = (await import('../admin/rpc/methods/config.ts')).config;
       if (options.running) {
-        await ask(io, { dataDir: explained.config.dataDir, ...(json && { json }) }, 'config', {}, print);
+        const { ask } = await import('./pop-client.ts');
+        await ask(
+          io,
+          { ...(on ? { on } : { dataDir: explained.config.dataDir }), ...(json && { json }) },
+          'config',
+          {},
+          print,
+        );
         return;
       }
       const shown = { file: explained.file ?? null, values: [...explained.entries] };

@@ -1,41 +1,71 @@
-import type { Command } from 'commander';
+import type { Command, Help } from 'commander';
+import type { Section } from '../admin/rpc/methods/method.ts';
 
-/** The sections of `presage --help`. Programs find the commands under headings that start with "Commands". */
-const GROUPS: Readonly<Record<string, readonly string[]>> = {
-  'Commands to run a PoP:': ['start', 'config', 'doctor', 'drain', 'undrain', 'store', 'front'],
-  'Commands to manage a cluster:': ['invite', 'keys', 'join', 'apply', 'changes', 'rollback', 'export'],
-  'Commands for rules:': ['rules', 'advise', 'checks'],
-  'Commands for monitoring:': ['status', 'overview', 'sites', 'gain', 'top', 'tail', 'peers', 'dashboard'],
-  'Commands for cached content:': [
-    'purge',
-    'purges',
-    'preload',
-    'release',
-    'explain',
-    'replicas',
-    'tag',
-    'watched',
-  ],
-  'Commands for demand and forecasts:': [
-    'trending',
-    'forecast',
-    'plan',
-    'epochs',
-    'accuracy',
-    'announce',
-    'signal',
-    'ingest',
-  ],
-  'Commands for DNS, TLS and access:': ['dns', 'link', 'certificate', 'sign', 'token'],
-  'Commands to explore Presage:': ['demo', 'simulate', 'predict', 'completion', 'help'],
+/** The headings of `presage help --all`, in order. Programs find the commands under headings that start with "Commands". */
+export const HEADINGS: Readonly<Record<Section, string>> = {
+  pop: 'Commands to run a PoP:',
+  cluster: 'Commands to manage a cluster:',
+  rules: 'Commands for rules:',
+  monitoring: 'Commands for monitoring:',
+  content: 'Commands for cached content:',
+  demand: 'Commands for demand and forecasts:',
+  access: 'Commands for DNS, TLS and access:',
+  more: 'Commands to explore Presage:',
 };
-const ORDER = Object.values(GROUPS).flat();
 
-/** Sorts the commands into the sections of the help. Call it after all are defined. */
-export function groupCommands(program: Command): void {
-  const commands = program.createHelp().visibleCommands(program);
-  for (const [heading, names] of Object.entries(GROUPS))
-    for (const command of commands) if (names.includes(command.name())) command.helpGroup(heading);
+/** The sections of the commands that are no RPC method. A method names its own. */
+const OWN_COMMANDS: Readonly<Record<Section, readonly string[]>> = {
+  pop: ['start', 'config', 'doctor'],
+  cluster: ['invite', 'apply', 'changes', 'rollback', 'keys', 'join'],
+  rules: ['rules'],
+  monitoring: ['dashboard'],
+  content: ['preload', 'release'],
+  demand: ['ingest'],
+  access: ['sign'],
+  more: ['demo', 'simulate', 'predict', 'completion', 'help'],
+};
+
+/** What `presage --help` lists, on a screen of 24 lines: one way for each task of daily work. */
+const DAILY: Readonly<Record<string, string>> = {
+  start: 'Run this PoP; with --join TOKEN, as a member of a cluster',
+  invite: 'Add a machine to the cluster; with --replace, in place of another',
+  apply: 'Change sites and rules, after a rehearsal',
+  rollback: 'Undo the last change',
+  status: 'Show whether all is well, and what to do if not',
+  dashboard: 'Show the whole cluster in a browser',
+  top: 'Show the URLs that fail, miss or cost most',
+  tail: 'Follow requests as they happen',
+  explain: 'Explain why a URL is or is not cached',
+  purge: 'Remove content from all PoPs, by URL, surrogate key or prefix',
+  preload: 'Load a list of files into all PoPs before clients request them',
+  drain: 'Move the clients off a PoP before maintenance; undrain ends that',
+  doctor: 'Check the setup of this machine: ports, clock, origins and DNS',
+};
+
+const FOOTER = `\`presage help --all\` lists all commands, and \`presage COMMAND --help\` describes
+one. Commands for the cluster also work beside the folder \`operator\`, on any
+computer. \`presage --version\` prints the version.
+`;
+
+function dailyHelp(program: Command, help: Help): string {
+  const rows = Object.entries(DAILY).map(([name, text]) => `  ${name.padEnd(11)}${text}`);
+  const head = `Usage: ${help.commandUsage(program)}\n\n${program.description()}`;
+  return `${head}\n\nCommands for daily work:\n${rows.join('\n')}\n\n${FOOTER}`;
+}
+
+/** Arranges the help of the program. Call it after all commands are defined, which would otherwise inherit it. */
+export function arrangeHelp(program: Command, showsAll: boolean): void {
+  if (!showsAll) {
+    program.configureHelp({ formatHelp: dailyHelp });
+    return;
+  }
+  const own = Object.entries(OWN_COMMANDS) as [Section, readonly string[]][];
+  for (const command of program.createHelp().visibleCommands(program))
+    for (const [section, names] of own)
+      if (names.includes(command.name())) command.helpGroup(HEADINGS[section]);
+  const headings = Object.values(HEADINGS);
   // Commander prints sections and commands in the order of this array.
-  (program.commands as Command[]).sort((a, b) => ORDER.indexOf(a.name()) - ORDER.indexOf(b.name()));
+  (program.commands as Command[]).sort(
+    (a, b) => headings.indexOf(a.helpGroup()) - headings.indexOf(b.helpGroup()),
+  );
 }

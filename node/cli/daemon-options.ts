@@ -1,12 +1,22 @@
 import { type Command, InvalidArgumentError } from 'commander';
-import type { Call, MethodName, Result } from '../admin/rpc/methods/methods.ts';
 import { loadConfig } from '../config/config.ts';
 import { parseDuration, parseRate, unitWarning } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
-import { jsonText } from '../platform/terminal.ts';
 
-/** Adds the options of commands that call the daemon. */
+/** Adds the options of commands that call a PoP, on this machine or with the operator's key. See `pop-client.ts`. */
 export function withDaemon(command: Command): Command {
+  return withLocalDaemon(command)
+    .option('--dir <DIR>', "Operator's directory, to call a PoP from another machine [. or operator]")
+    .option('--on <NAME>', 'The PoP that is called then [any that can be reached]')
+    .option(
+      '--via <HOST[:PORT]>',
+      'Address of a PoP for its peers, if none is known. May be repeated',
+      repeated,
+    );
+}
+
+/** Adds the options of commands that call the daemon on this machine. */
+export function withLocalDaemon(command: Command): Command {
   return command
     .option('--config <FILE>', 'Configuration file of the daemon')
     .option('--data-dir <DIR>', 'Data directory of the daemon')
@@ -17,26 +27,15 @@ export interface DaemonOptions {
   readonly config?: string;
   readonly dataDir?: string;
   readonly json?: boolean;
+  readonly dir?: string;
+  readonly on?: string;
+  readonly via?: readonly string[];
 }
 
 /** Returns the data directory that options, environment or configuration file set. */
 export function dataDirOf(options: DaemonOptions, io: CommandIo): string {
   const flags = options.dataDir === undefined ? {} : { 'data-dir': options.dataDir };
   return loadConfig({ file: options.config, flags, env: io.env, cwd: io.cwd }).dataDir;
-}
-
-/** Calls a method of the daemon and prints the result, as JSON or as text. */
-export async function ask<M extends MethodName>(
-  io: CommandIo,
-  options: DaemonOptions,
-  method: M,
-  params: Call<M>,
-  print: (result: Result<M>) => string,
-): Promise<Result<M>> {
-  const { rpcClient } = await import('../admin/rpc/client.ts');
-  const result = await rpcClient(dataDirOf(options, io)).call(method, params);
-  io.stdout.write(`${options.json ? jsonText(result) : print(result)}\n`);
-  return result;
 }
 
 /** Returns a parser of whole numbers for commander. */

@@ -1,10 +1,10 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { rpcClient } from '../admin/rpc/client.ts';
+import type { RpcCaller } from '../admin/rpc/client.ts';
 import type { Following } from '../admin/rpc/methods/method.ts';
 import type { Call, MethodName, Result } from '../admin/rpc/methods/methods.ts';
 import type { CommandIo } from '../platform/terminal.ts';
-import { type DaemonOptions, dataDirOf } from './daemon-options.ts';
+import type { DaemonOptions } from './daemon-options.ts';
 
 const INTERVAL_MS = 500;
 
@@ -15,13 +15,13 @@ export interface FollowOptions extends DaemonOptions {
 
 /** Repeats a call and prints its lines, no faster than standard output takes them. */
 export async function follow<M extends MethodName>(
+  client: RpcCaller,
   io: CommandIo,
   options: FollowOptions,
   method: M,
   params: Call<M>,
   { next, lines, remarks }: Following<Call<M>, Result<M>>,
 ): Promise<void> {
-  const client = rpcClient(dataDirOf(options, io));
   let left = options.count ?? Number.POSITIVE_INFINITY;
   let before: Result<M> | undefined;
   while (left > 0) {

@@ -1,11 +1,11 @@
 import { resolve } from 'node:path';
 import { PresageError } from '../../protocol/core/errors.ts';
-import { rpcClient } from '../admin/rpc/client.ts';
+import type { RpcCaller } from '../admin/rpc/client.ts';
 import { inputLines, LogAccount } from '../ingest/logs/account.ts';
 import type { LogEntry } from '../ingest/logs/formats/entry.ts';
 import { type LogFormat, readLog, readLogFile } from '../ingest/logs/log-reader.ts';
 import { type CommandIo, counted, jsonText, printable } from '../platform/terminal.ts';
-import { type DaemonOptions, dataDirOf } from './daemon-options.ts';
+import type { DaemonOptions } from './daemon-options.ts';
 
 /** Observations sent in one call. */
 const BATCH = 2000;
@@ -23,11 +23,11 @@ export interface IngestOptions extends DaemonOptions {
 
 /** Sends the requests in access logs to the daemon; `-` is standard input. Returns the exit code. */
 export async function ingest(
+  client: RpcCaller,
   files: readonly string[],
   options: IngestOptions,
   io: CommandIo,
 ): Promise<number> {
-  const client = rpcClient(dataDirOf(options, io));
   const total = { read: 0, accepted: 0, refused: 0, malformed: 0 };
   const account = new LogAccount(options.includeBypassed);
   const reasons = new Map<string, number>();

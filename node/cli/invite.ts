@@ -29,7 +29,7 @@ import { ClusterTarget } from './apply/cluster.ts';
 import { runChange } from './apply/run.ts';
 import { saveCharter } from './apply/signer.ts';
 import { type CertificateOptions, fieldsOf, withCertificate } from './certificate-options.ts';
-import { type DaemonOptions, dataDirOf, withDaemon } from './daemon-options.ts';
+import { type DaemonOptions, dataDirOf, withLocalDaemon } from './daemon-options.ts';
 import { foundIfAlone } from './founding.ts';
 import { sourceAddress } from './join.ts';
 import { parsePop } from './keys-invite.ts';
@@ -61,35 +61,37 @@ export function inviteCommand(command: Command, io: CommandIo): void {
       'Retire the PoP that has this name, such as a dead machine. What no option sets stays the same',
     )
     .option('--dir <DIR>', "Operator's directory", operatorDirectory(io.cwd, 'operator'));
-  withDaemon(withVia(withCertificate(command))).action(async (pop: PopFields, options: InviteOptions) => {
-    const report: Report = (line) => void io.stderr.write(`${printable(line)}\n`);
-    const fields = { ...fieldsOf(options), ...pop };
-    const addresses = [...(fields.addressesV4 ?? []), ...(fields.addressesV6 ?? [])];
-    if (addresses.length === 0 && !options.replace)
-      command.error(`error: name the address for clients, as in ${pop.name}@192.0.2.11`);
-    if (fields.region !== undefined && !isRegionId(fields.region))
-      command.error(
-        `error: region ${fields.region}: expected at most 32 lower-case letters, digits and hyphens`,
-      );
-    checkPopName(pop.name);
-    const directory = resolve(io.cwd, options.dir);
-    const [address] = await sourceAddress(addresses.map(peerAddress));
-    const founded =
-      !options.replace &&
-      (await foundIfAlone({ directory, dataDir: dataDirOf(options, io), address, report }));
-    for (const { certificate, path } of await invite(
-      await openOperator(directory),
-      fields,
-      options,
-      report,
-    )) {
-      const token = (await readFile(path, 'utf8')).trim();
-      io.stdout.write(`${options.json ? jsonText({ ...certificate, token, path, founded }) : token}\n`);
-      report(
-        `The token is also in ${path}. Keep it secret. On ${pop.name}, run: presage start --join - < TOKEN`,
-      );
-    }
-  });
+  withLocalDaemon(withVia(withCertificate(command))).action(
+    async (pop: PopFields, options: InviteOptions) => {
+      const report: Report = (line) => void io.stderr.write(`${printable(line)}\n`);
+      const fields = { ...fieldsOf(options), ...pop };
+      const addresses = [...(fields.addressesV4 ?? []), ...(fields.addressesV6 ?? [])];
+      if (addresses.length === 0 && !options.replace)
+        command.error(`error: name the address for clients, as in ${pop.name}@192.0.2.11`);
+      if (fields.region !== undefined && !isRegionId(fields.region))
+        command.error(
+          `error: region ${fields.region}: expected at most 32 lower-case letters, digits and hyphens`,
+        );
+      checkPopName(pop.name);
+      const directory = resolve(io.cwd, options.dir);
+      const [address] = await sourceAddress(addresses.map(peerAddress));
+      const founded =
+        !options.replace &&
+        (await foundIfAlone({ directory, dataDir: dataDirOf(options, io), address, report }));
+      for (const { certificate, path } of await invite(
+        await openOperator(directory),
+        fields,
+        options,
+        report,
+      )) {
+        const token = (await readFile(path, 'utf8')).trim();
+        io.stdout.write(`${options.json ? jsonText({ ...certificate, token, path, founded }) : token}\n`);
+        report(
+          `The token is also in ${path}. Keep it secret. On ${pop.name}, run: presage start --join - < TOKEN`,
+        );
+      }
+    },
+  );
 }
 
 /** Builds on what the cluster has now, however old the operator's directory is. */

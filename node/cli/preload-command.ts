@@ -1,4 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import type { RpcCaller } from '../admin/rpc/client.ts';
 import { parseDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 import { type DaemonOptions, duration, time, withDaemon } from './daemon-options.ts';
@@ -21,6 +22,8 @@ export function preloadCommand(program: Command, io: CommandIo, exit: (code: num
 
 function addSubcommands(group: Command, io: CommandIo, exit: (code: number) => void): void {
   const load = () => import('./preload.ts');
+  const run = async <T>(options: DaemonOptions, work: (client: RpcCaller) => Promise<T>) =>
+    (await import('./pop-client.ts')).withClient(options, io, work);
   group.usage('<LIST> [options] | <command>');
   const command = (name: string, summary: string, isDefault = false) =>
     group.command(name, { isDefault }).summary(summary).description(`${summary}.`);
@@ -43,16 +46,18 @@ function addSubcommands(group: Command, io: CommandIo, exit: (code: number) => v
     .option('--dry-run', 'Only check storage and bandwidth; exit with 1 unless all PoPs can be in time')
     .option('--force', 'Start even if a PoP has no room');
   withDaemon(withWait(start)).action(async (source: string, options: StartOptions) =>
-    exit(await (await load()).start(source, options, io)),
+    exit(await run(options, async (client) => (await load()).start(client, source, options, io))),
   );
   withDaemon(command('list', 'List the preloads that this PoP knows')).action(
     async (options: DaemonOptions) => (await load()).list(options, io),
   );
   withDaemon(withWait(ofPreload('show', 'Show which PoPs hold the files of a preload'))).action(
-    async (id: string, options: WaitOptions) => exit(await (await load()).show(id, options, io)),
+    async (id: string, options: WaitOptions) =>
+      exit(await run(options, async (client) => (await load()).show(client, id, options, io))),
   );
   withDaemon(ofPreload('files', 'List the hashes that this PoP holds for a preload')).action(
-    async (id: string, options: DaemonOptions) => (await load()).files(id, options, io),
+    async (id: string, options: DaemonOptions) =>
+      run(options, async (client) => (await load()).files(client, id, options, io)),
   );
   withDaemon(ofPreload('cancel', 'Stop loading and keeping the files of a preload')).action(
     async (id: string, options: DaemonOptions) => (await load()).cancel(id, options, io),

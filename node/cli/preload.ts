@@ -3,14 +3,15 @@ import { resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { codeOf, PresageError } from '../../protocol/core/errors.ts';
 import { ListReader, type NamedFile } from '../../protocol/replication/preload/list.ts';
-import { type RpcClient, rpcClient } from '../admin/rpc/client.ts';
+import type { RpcCaller } from '../admin/rpc/client.ts';
 import type { Call, Result } from '../admin/rpc/methods/methods.ts';
 import { preloadCancel, preloadFiles, preloadList, preloadStart } from '../admin/rpc/methods/preload.ts';
 import { type PreloadProgress, progressText } from '../admin/rpc/results/preload.ts';
 import { unreadable } from '../config/unreadable.ts';
 import { linesOf } from '../ingest/logs/lines.ts';
 import { bytes, type CommandIo, jsonText, printable } from '../platform/terminal.ts';
-import { ask, type DaemonOptions, dataDirOf } from './daemon-options.ts';
+import type { DaemonOptions } from './daemon-options.ts';
+import { ask } from './pop-client.ts';
 
 /** Files sent in one call. They fit into a request even if their URLs have the maximum length. */
 const BATCH = 900;
@@ -35,8 +36,12 @@ export interface StartOptions extends WaitOptions {
 }
 
 /** Starts a preload of a file, of standard input (`-`) or of a URL. Returns the exit code. */
-export async function start(source: string, options: StartOptions, io: CommandIo): Promise<number> {
-  const client = rpcClient(dataDirOf(options, io));
+export async function start(
+  client: RpcCaller,
+  source: string,
+  options: StartOptions,
+  io: CommandIo,
+): Promise<number> {
   const { at, region, keep: keepMs, dryRun, force } = options;
   const list = /^https?:\/\//i.test(source)
     ? { index: source }
@@ -50,14 +55,14 @@ export async function start(source: string, options: StartOptions, io: CommandIo
   // With --json, the output is one object.
   if (!options.json) io.stdout.write(`${preloadStart.print?.(result)}\n`);
   else if (!waits) io.stdout.write(`${jsonText(result)}\n`);
-  if (waits) return show(result.id, options, io);
+  if (waits) return show(client, result.id, options, io);
   if (!dryRun) return result.started ? 0 : 1;
   const isFeasible = result.pops.every(({ verdict }) => verdict === 'in-time' || verdict === 'drained');
   return isFeasible && result.failing === 0 ? 0 : 1;
 }
 
 async function upload(
-  client: RpcClient,
+  client: RpcCaller,
   source: string,
   base: string | undefined,
   io: CommandIo,
@@ -82,8 +87,12 @@ async function upload(
 }
 
 /** Prints the state of a preload, with `wait` once it is settled. Returns the exit code. */
-export async function show(id: string, options: WaitOptions, io: CommandIo): Promise<number> {
-  const client = rpcClient(dataDirOf(options, io));
+export async function show(
+  client: RpcCaller,
+  id: string,
+  options: WaitOptions,
+  io: CommandIo,
+): Promise<number> {
   let progress = await client.call('release.show', { id });
   if (options.wait) progress = await settled(client, progress, options, io);
   io.stdout.write(`${options.json ? jsonText(progress) : progressText(progress)}\n`);
@@ -92,7 +101,7 @@ export async function show(id: string, options: WaitOptions, io: CommandIo): Pro
 
 /** Waits until the timeout, or else until a deadline that is still ahead. A restart of the daemon does not end the wait. */
 async function settled(
-  client: RpcClient,
+  client: RpcCaller,
   first: PreloadProgress,
   options: WaitOptions,
   io: CommandIo,
@@ -108,7 +117,11 @@ async function settled(
     try {
       progress = await client.call('release.show', { id });
     } catch (error) {
-      if (!['RPC_UNREACHABLE', 'ASK_TIMEOUT', 'ACTOR_STOPPED', 'CANCELLED'].includes(codeOf(error)))
+      if (
+        !['RPC_UNREACHABLE', 'CLUSTER_UNREACHABLE', 'ASK_TIMEOUT', 'ACTOR_STOPPED', 'CANCELLED'].includes(
+          codeOf(error),
+        )
+      )
         throw error;
       const pops = progress.pops.map((pop) => ({ ...pop, state: 'unreachable' as const, proof: null }));
       progress = { ...progress, pops };
@@ -170,8 +183,12 @@ export async function cancel(id: string, options: DaemonOptions, io: CommandIo):
 }
 
 /** Prints the files of a preload in the format of `sha256sum`, or as one JSON object per line. */
-export async function files(id: string, options: DaemonOptions, io: CommandIo): Promise<void> {
-  const client = rpcClient(dataDirOf(options, io));
+export async function files(
+  client: RpcCaller,
+  id: string,
+  options: DaemonOptions,
+  io: CommandIo,
+): Promise<void> {
   for (let cursor: number | null = 0; cursor !== null; ) {
     const part: Result<'release.files'> = await client.call('release.files', { id, cursor });
     const text = options.json ? part.files.map(jsonText).join('\n') : preloadFiles.print?.(part);

@@ -1,4 +1,5 @@
 import { type Argument, type Command, Option } from 'commander';
+import { PresageError } from '../../protocol/core/errors.ts';
 import type { MethodView } from '../admin/rpc/methods/method.ts';
 import {
   type Call,
@@ -11,8 +12,9 @@ import { type JsonSchema, jsonSchema } from '../admin/rpc/openrpc.ts';
 import { printDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 import { jsonText } from '../platform/terminal.ts';
+import { HEADINGS } from './command-groups.ts';
 import {
-  ask,
+  dataDirOf,
   duration,
   durationIn,
   integer,
@@ -21,8 +23,10 @@ import {
   repeated,
   time,
   withDaemon,
+  withLocalDaemon,
 } from './daemon-options.ts';
 import { follow } from './follow.ts';
+import { ask, remoteDirectory, withClient } from './pop-client.ts';
 
 const VIEWS: { readonly [M in MethodName]: MethodView<Call<M>, Result<M>> } = METHODS;
 
@@ -94,10 +98,18 @@ function addCommand<M extends MethodName>(
   }
   if (spec.verbose) command.option('--verbose', spec.verbose);
   if (spec.follow) command.option('--count <N>', 'Stop after this many lines', integer(1));
-  withDaemon(command).action(async (...given) => {
-    const { config, dataDir, json, verbose, count, ...options } = given.at(-2);
+  (command.parent?.parent ? command.parent : command).helpGroup(HEADINGS[spec.section]);
+  const isLocal = METHODS[method].rights === 'local';
+  (isLocal ? withLocalDaemon : withDaemon)(command).action(async (...given) => {
+    const { config, dataDir, dir, on, via, json, verbose, count, ...options } = given.at(-2);
     const call = { ...options, ...Object.fromEntries(parameters.map((key, at) => [key, given[at]])) };
-    if (spec.follow) return follow(io, { config, dataDir, json, count }, method, call, spec.follow);
+    const daemon = { config, dataDir, dir, on, via, json, preferred: spec.subject?.(call) };
+    if (isLocal) daemon.dataDir = dataDirOf(daemon, io);
+    if (spec.subject && (daemon.preferred ?? on) === undefined && remoteDirectory(daemon, io) !== undefined)
+      throw new PresageError('CONFIG_INVALID', `no PoP runs here, so name one: presage ${method} NAME`);
+    const { follow: following } = spec;
+    if (following)
+      return withClient(daemon, io, (client) => follow(client, io, { json, count }, method, call, following));
     const progress = json ? undefined : spec.progress?.(call);
     if (progress) io.stderr.write(`${progress}\n`);
     // A daemon of an earlier release may lack the parameter of a switch that was not used.
@@ -106,7 +118,7 @@ function addCommand<M extends MethodName>(
     );
     const result = await ask(
       io,
-      { config, dataDir, json },
+      daemon,
       method,
       Object.fromEntries(sent) as Call<M>,
       (found) => print?.(found, verbose) ?? jsonText(found),

@@ -5,7 +5,7 @@ import { endpointOf, parseAnswer, send } from '../admin/rpc/transport.ts';
 const TIMEOUT_MS = 30_000;
 
 export interface PurgeEndpoint {
-  /** Any PoP: an address of `purge.listen` or `http.listen`, such as `https://fra1.example.net:7480`. */
+  /** Any PoP: the address of a site, such as `https://www.example.net`, or that of `purge.listen`. */
   readonly url: string;
   /** From `presage token create`. It decides the site. */
   readonly token: string;

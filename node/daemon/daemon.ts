@@ -22,6 +22,7 @@ import { SiteFailures } from '../admin/monitor/site-failures.ts';
 import type { EventHub } from '../admin/rpc/events.ts';
 import { ASK_MS, bindMethods, type RpcMethod } from '../admin/rpc/methods/method.ts';
 import { METHODS, type MethodNeeds } from '../admin/rpc/methods/methods.ts';
+import { answerOperatorRpc } from '../admin/rpc/operator-rpc.ts';
 import { createRpc, type RpcServer } from '../admin/rpc/server.ts';
 import type { ClusterDocuments } from '../cluster/documents.ts';
 import { type Identity, loadIdentity } from '../cluster/identity.ts';
@@ -243,6 +244,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     { dataDir: config.dataDir, listen: config.rpc.listen, version: VERSION },
   );
   onClose('rpc', () => rpc.close());
+  onClose('remote rpc', answerOperatorRpc(operatorHandler, rpc.dispatcher, clock));
   addresses.rpc.push(rpc.socket, ...(rpc.url === undefined ? [] : [rpc.url]));
   pop.edge.recorder = parts.outages.beside(telemetry.recorder);
   sampleGauges(metrics, parts, origins.health);

@@ -340,7 +340,7 @@ export const ERRORS = {
   RPC_TOO_LARGE: ['A call is larger than its limit.', 'Split the call into several smaller ones.'],
   RPC_UNREACHABLE: [
     'No daemon responds.',
-    'Start the daemon with `presage start`, or name its data directory with `--data-dir` or its configuration file with `--config`.',
+    "Start the daemon with `presage start`, or name its data directory with `--data-dir` or its configuration file with `--config`. To ask another PoP of a cluster, name the operator's directory with `--dir`.",
   ],
   CONFIG_INVALID: [
     'A configuration value is wrong.',

@@ -7,18 +7,19 @@ import { anchorOf, code, page, table } from './markdown.ts';
 
 const INTRO = `# Commands
 
-\`presage COMMAND --help\` prints the same descriptions, some with examples. Defaults are in brackets.
+\`presage help --all\` lists the commands, and \`presage COMMAND --help\` prints the same descriptions, some with examples. Defaults are in brackets.
 [Scripts](scripting.md#exit-codes) lists the exit codes. The usage lines abbreviate two groups of options:
 
 - \`DAEMON\`: the command calls a running PoP, by default the one whose data directory is \`.presage\`. Name another with
-  \`--data-dir DIR\` or \`--config FILE\`. \`--json\` prints the [result](rpc.md) as JSON.
+  \`--data-dir DIR\` or \`--config FILE\`. \`--json\` prints the [result](rpc.md) as JSON. \`--dir\`, \`--on\` and \`--via\`
+  call a PoP [from the operator's computer](../guides/cluster.md#work-from-your-computer).
 - \`SETTINGS\`: \`--config FILE\`, and the flag of each [configuration key](configuration.md).
 `;
 
 /** Flags that the introduction explains once. */
 const GROUPS = {
   SETTINGS: ['--config', ...PATHS.map((path) => `--${flagOf(path)}`)],
-  DAEMON: ['--config', '--data-dir', '--json'],
+  DAEMON: ['--config', '--data-dir', '--json', '--dir', '--on', '--via'],
 };
 
 function groupOf({ options }: Command): keyof typeof GROUPS | undefined {

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { globalAgent } from 'node:http';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { READ_METHODS } from '../../node/admin/rpc/auth.ts';
+import { METHODS } from '../../node/admin/rpc/methods/methods.ts';
 import { connect, purgeRemotely, type RemotePurge, signUrl } from '../../node/client/index.ts';
 import { rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
 import { type Daemon, http, scratch, startDaemon } from '../e2e/daemon.ts';
@@ -79,7 +79,7 @@ describe('The client', () => {
     };
     const revealing = async (client: typeof owner) => {
       const names: string[] = [];
-      for (const name of READ_METHODS) {
+      for (const [name] of Object.entries(METHODS).filter(([, { rights }]) => rights === 'read')) {
         const reply = await client.call(name as 'status', params[name] ?? {}).catch(String);
         if (JSON.stringify(reply).includes('sesame')) names.push(name);
       }

@@ -191,6 +191,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await shows('h1', 'the most errors');
     await page.locator('.urls a').first().click();
     await shows('p', 'Waiting for a request');
+    await shows('section', /Counted so far.*cart&lt;b.*500 from the origin/s);
     await Promise.all([fail(), get(1, '/other')]);
     await shows('.urls tr', /GET files\.example\/cart&lt;b.*pop1.*500/s);
     expect(await page.locator('main').textContent()).not.toMatch(/secret|other/);

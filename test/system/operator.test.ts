@@ -1,8 +1,16 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { rpcClient } from '../../node/admin/rpc/client.ts';
+import { openCharterKey } from '../../node/cluster/charter-keys.ts';
+import { openOperator } from '../../node/cluster/issue.ts';
+import { dialCluster, openLink } from '../../node/p2p/operator/connect.ts';
+import { RemoteRpc } from '../../node/p2p/operator/remote-rpc.ts';
 import { startCluster, type TestCluster } from '../e2e/cluster.ts';
 import { type Daemon, http, scratch, until } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin, type TestOrigin } from '../e2e/origin.ts';
 import { resolve } from '../e2e/resolver.ts';
+import { presage, presageIn } from '../support/command.ts';
 
 interface Status {
   readonly peers: { readonly connected: number };
@@ -13,12 +21,15 @@ const NEW_SITE = 'films.example';
 
 let origin: TestOrigin;
 let cluster: TestCluster;
+/** The operator's directory. */
+let directory: string;
 const cleanups: (() => void)[] = [];
 
 beforeAll(async () => {
   origin = await startOrigin();
+  directory = scratch((fn) => cleanups.push(fn));
   cluster = await startCluster(
-    scratch((fn) => cleanups.push(fn)),
+    directory,
     3,
     // The last PoP must learn the founders from its peers and request admission.
     { origin: origin.url, founders: (index) => index < 2 },
@@ -42,6 +53,64 @@ const servesFilms = async (pop: Daemon, path: string) =>
 it('logs the PoP name from the certificate', () => {
   const names = cluster.pops.map((pop) => /"pop":"([^"]+)"/.exec(pop.log())?.[1]);
   expect(names).toEqual(cluster.names);
+});
+
+describe("The operator's directory", () => {
+  const run = (...args: string[]) => presageIn(directory, ...args);
+  const addressOfFirst = async () =>
+    (await rpcClient(cluster.pops[0]!.dataDir).call('status', {})).addresses.p2p[0]!;
+
+  it('runs commands at any PoP, or at the named one', async () => {
+    const port = /tcp\/(\d+)/.exec(await addressOfFirst())?.[1];
+    expect((await run('peers', '--via', `127.0.0.1:${port}`)).said).toMatch(/pop2.*\(from pop0/s);
+    expect(JSON.parse((await run('status', '--on', 'pop1', '--json')).said)).toMatchObject({ name: 'pop1' });
+    expect((await run('purge', '--tag', 'news', '--wait')).said).toContain('all PoPs have acknowledged');
+    expect(await run('status', '--on', 'pop9')).toMatchObject({
+      code: 1,
+      said: expect.stringContaining('pop0, pop1, pop2'),
+    });
+    expect(await run('drain')).toMatchObject({
+      code: 1,
+      said: expect.stringContaining('presage drain NAME'),
+    });
+    // A script that checks a local PoP must not get the health of another.
+    expect((await run('status', '--data-dir', 'none')).said).toContain('RPC_UNREACHABLE');
+  });
+
+  it('refuses a charter key, and methods that work with files of the PoP', async () => {
+    const call = async (connect: ConstructorParameters<typeof RemoteRpc>[0], method: string) => {
+      const remote = new RemoteRpc(connect, {});
+      const body = JSON.stringify({ jsonrpc: '2.0', id: 1, method });
+      return remote.send(body, String, new AbortController().signal).finally(() => remote.close());
+    };
+    const operator = await openOperator(directory);
+    expect(await call(() => openLink(operator), 'export')).toContain('OPERATOR_REFUSED');
+    const file = join(directory, 'ci.key');
+    expect((await run('keys', 'delegate', 'ci', '--dir', directory, '--out', file)).code).toBe(0);
+    const key = openCharterKey(readFileSync(file, 'utf8'), file);
+    await expect(call(async () => dialCluster(key, [await addressOfFirst()]), 'status')).rejects.toThrow(
+      'needs operator.key',
+    );
+  });
+
+  it('serves the dashboard on loopback, only with its token', async () => {
+    const command = presage(['dashboard', '--read-only'], { cwd: directory });
+    await until('the link is printed', () => command.printed.out.endsWith('\n'));
+    const { origin: url, hash } = new URL(command.printed.out);
+    const client = rpcClient({ url, token: hash.replace('#token=', '') });
+    const [overview] = await Promise.all([
+      client.call('overview', {}),
+      client.call('gain', {}),
+      client.call('top', {}),
+    ]);
+    expect(overview.pops).toHaveLength(3);
+    await expect(client.call('purge', { tag: 'a' })).rejects.toMatchObject({ code: 'RPC_READ_ONLY' });
+    await expect(rpcClient({ url, token: 'wrong' }).call('overview', {})).rejects.toMatchObject({
+      code: 'RPC_UNAUTHORISED',
+    });
+    process.emit('SIGINT');
+    expect((await command).code).toBe(0);
+  });
 });
 
 describe('A new charter', () => {

@@ -34,7 +34,10 @@ export interface Api {
   history: { params: { pop?: string; spanMs: number }; result: HistoryResult };
   sites: { params: { site?: string; match?: string; limit?: number; spanMs: number }; result: Sites };
   gain: { params: { site?: string; limit: number }; result: Gain };
-  top: { params: { by: Top['by']; site?: string; limit: number; spanMs?: number }; result: Top };
+  top: {
+    params: { by: Top['by']; site?: string; match?: string; limit: number; spanMs?: number };
+    result: Top;
+  };
   tail: { params: TailQuery; result: Tail };
   checks: { params: { site?: string }; result: Checks };
   spread: { params: { resource?: string }; result: { resources: Spread[] } };

@@ -14,7 +14,11 @@ export const savedMember = v.object({
   since: v.number(),
   /** Saved in version 1, which all releases read. The problems in a saved report are never shown. */
   report: v.optional(popReport1),
-  lastOutage: v.optional(v.object({ from: v.number(), to: v.number() })),
+  /** When this PoP last saw it up. Earlier releases lack it. */
+  seenAt: v.optional(v.number()),
+  /** Set if it was lost while this PoP was down. It may then have been up for some time after `since`. */
+  isLossUnseen: v.optional(v.boolean()),
+  lastOutage: v.optional(v.object({ from: v.number(), to: v.number(), isAtMost: v.optional(v.boolean()) })),
 });
 export type SavedMember = v.InferOutput<typeof savedMember>;
 
@@ -33,6 +37,8 @@ export interface MonitoredPop extends SavedMember {
   currentUntil: number;
   /** When its next report is overdue, if it stays connected. */
   overdueAt?: number | undefined;
+  /** Whether it has been connected, or has reported, since this PoP started. */
+  isSeen?: boolean;
   /** Its latest run of outages, restarts and missed reports. */
   disturbed?: { readonly times: number; readonly at: number };
 }
@@ -114,13 +120,18 @@ export class MonitoredPops {
     for (const [pop, member] of this.#members) {
       const isUp = connected.has(pop) || now < member.upUntil;
       member.overdueAt = connected.has(pop) ? (member.overdueAt ?? now + 2 * maxWaitMs) : undefined;
+      if (connected.has(pop) || now < member.currentUntil)
+        Object.assign(member, { isSeen: true, seenAt: now });
       if (!known.has(pop)) {
         this.#members.delete(pop);
         this.#changed(pop, undefined);
       } else if (isUp !== member.isUp) {
-        if (isUp) member.lastOutage = { from: member.since, to: now };
+        if (isUp)
+          member.lastOutage = { from: member.since, to: now, ...(member.isLossUnseen && { isAtMost: true }) };
         else disturb(member, now);
-        this.#changed(pop, Object.assign(member, { isUp, since: now }));
+        const isLossUnseen = !isUp && !member.isSeen && member.seenAt !== undefined;
+        const since = isLossUnseen ? Math.min(now, member.seenAt ?? now) : now;
+        this.#changed(pop, Object.assign(member, { isUp, since, isLossUnseen }));
       }
     }
   }

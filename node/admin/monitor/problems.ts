@@ -202,6 +202,7 @@ function lastEvent(pops: readonly MonitoredPopState[], now: number): string {
   const [last] = pops
     .flatMap(({ name, lastOutage }) => (lastOutage ? [{ name, ...lastOutage }] : []))
     .sort((a, b) => b.to - a.to);
-  if (last) return `${span(now - last.to)} ago, ${last.name} came back after ${span(last.to - last.from)}.`;
+  if (last)
+    return `${span(now - last.to)} ago, ${last.name} came back after ${last.isAtMost ? 'at most ' : ''}${span(last.to - last.from)}.`;
   return `Records began ${span(now - Math.min(...pops.map(({ since }) => since)))} ago.`;
 }

@@ -4,39 +4,12 @@ import type { IncomingMessage } from 'node:http';
 import { join } from 'node:path';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { diskError } from '../../storage/blobs/files.ts';
-import type { MethodName } from './methods/methods.ts';
 
 /** File in the data directory that holds the bearer token of the loopback port. */
 export const TOKEN_FILE = 'rpc.token';
 /** The same for the token that only reads. */
 export const READ_TOKEN_FILE = 'rpc.read.token';
 const TOKEN_BYTES = 32;
-
-/** What that token may call. The others change something, ask origins, or show settings or the keys of signed URLs. */
-export const READ_METHODS: ReadonlySet<string> = new Set<MethodName | 'rpc.discover'>([
-  'status',
-  'overview',
-  'sites',
-  'gain',
-  'top',
-  'tail',
-  'peers',
-  'epochs',
-  'trending',
-  'forecast',
-  'plan',
-  'accuracy',
-  'checks',
-  'purges',
-  'announce.list',
-  'watched',
-  'history',
-  'spread',
-  'release.list',
-  'dns.route',
-  'certificate.list',
-  'rpc.discover',
-]);
 
 /** Returns the token of a data directory. Creates it first if there is none, readable by its owner only. */
 export async function openToken(dataDir: string, name = TOKEN_FILE): Promise<string> {

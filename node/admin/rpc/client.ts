@@ -18,25 +18,40 @@ export interface RpcCallOptions {
   readonly signal?: AbortSignal;
 }
 
-export interface RpcClient {
+export interface RpcCaller {
   /** Throws the error of the daemon, `RPC_UNREACHABLE` if no daemon runs, or `ASK_TIMEOUT`. */
   call<M extends MethodName>(method: M, params: Call<M>, options?: RpcCallOptions): Promise<Result<M>>;
+}
+
+export interface RpcClient extends RpcCaller {
   /** Returns the response to `GET path`, such as `/metrics`. */
   get(path: string, options?: RpcCallOptions): Promise<string>;
 }
 
+/** Sends a JSON-RPC request, and returns what `read` makes of the response. */
+type Post = <T>(
+  body: string,
+  read: (response: string) => T,
+  options: { timeoutMs: number; signal: AbortSignal | undefined },
+) => Promise<T>;
+
+/** Creates a client that sends its requests with `post`. */
+export const clientOver = (post: Post): RpcCaller => ({
+  call: async (method, params, { timeoutMs = TIMEOUT_MS + waitOf(params), signal } = {}) =>
+    post(JSON.stringify({ jsonrpc: '2.0', id: 1, method, params }), (text) => resultOf(method, text), {
+      timeoutMs,
+      signal,
+    }),
+});
+
 /** Creates a client for a daemon, or for that of a data directory. */
 export function rpcClient(daemon: DaemonAddress | string): RpcClient {
   const endpoint = endpointOf(typeof daemon === 'string' ? { dataDir: daemon } : daemon);
+  const headers = { 'content-type': 'application/json' };
   return {
-    async call(method, params, { timeoutMs = TIMEOUT_MS + waitOf(params), signal } = {}) {
-      const body = JSON.stringify({ jsonrpc: '2.0', id: 1, method, params });
-      const headers = { 'content-type': 'application/json' };
-      return resultOf(
-        method,
-        await send(endpoint, { method: 'POST', path: '/rpc', headers, body, timeoutMs, signal }),
-      );
-    },
+    ...clientOver(async (body, read, options) =>
+      read(await send(endpoint, { method: 'POST', path: '/rpc', headers, body, ...options })),
+    ),
     get: (path, { timeoutMs = TIMEOUT_MS, signal } = {}) => fetchText(endpoint, { path, timeoutMs, signal }),
   };
 }

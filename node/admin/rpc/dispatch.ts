@@ -1,7 +1,6 @@
 import * as v from 'valibot';
 import { coded, ERRORS, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import { nearest } from '../../config/spelling.ts';
-import { READ_METHODS } from './auth.ts';
 import type { CallContext, RpcMethod } from './methods/method.ts';
 import { jsonSchema } from './openrpc.ts';
 import { jsonFor } from './read-only.ts';
@@ -59,8 +58,12 @@ export function createDispatcher(
         `unknown method ${name}${guess === undefined ? '' : `; did you mean ${guess}?`}`,
       );
     }
-    if (context.isReadOnly && !READ_METHODS.has(name))
+    if (context.isReadOnly && method.rights !== 'read')
       throw new PresageError('RPC_READ_ONLY', `this token only reads, and may not call ${name}`);
+    if (context.isRemote && method.rights === 'local')
+      throw new PresageError('OPERATOR_REFUSED', `${name} works with files of the PoP`, {
+        remedy: 'Run it on that machine.',
+      });
     return (await method.call(byName(method, params ?? {}), context)) ?? null;
   };
 

@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { chmodSync, mkdirSync } from 'node:fs';
 import { unlink } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
@@ -57,6 +58,8 @@ export interface RpcServer {
   readonly socket: string;
   /** Base URL of the loopback port; undefined without `listen`. */
   readonly url: string | undefined;
+  /** Answers calls that arrive in another way. */
+  readonly dispatcher: Dispatcher;
   /** Aborts all streams and calls, and removes the socket. */
   close(): Promise<void>;
 }
@@ -79,6 +82,7 @@ export async function createRpc(parts: RpcParts, options: RpcOptions): Promise<R
   const methods: RpcMethod[] = [...parts.methods];
   methods.push({
     name: 'rpc.discover',
+    rights: 'read',
     summary: 'Return the OpenRPC document of this RPC',
     params: v.strictObject({}),
     result: v.record(v.string(), v.unknown()),
@@ -114,11 +118,8 @@ export async function createRpc(parts: RpcParts, options: RpcOptions): Promise<R
         const hasToken = mayWrite || (readToken !== undefined && authorised(request, readToken));
         const probe = !hasToken && answerProbe(request, () => parts.health().reason);
         if (probe) return reply(response, probe.status, probe.text ?? '', 'application/json');
-        refuseForeign(request, portOf(server));
-        const asset = request.method === 'GET' && (await findAsset(pathOf(request)));
-        if (asset) return reply(response, 200, asset.text, asset.type, ASSET_HEADERS);
-        if (!hasToken) throw new PresageError('RPC_UNAUTHORISED');
-        return routes.handle(request, response, !mayWrite);
+        if (await admit(server, request, response, hasToken))
+          return routes.handle(request, response, !mayWrite);
       }, routes);
       await listenOn(server, listen);
       url = `http://${printEndpoint({ host: listen.host, port: portOf(server) })}`;
@@ -132,12 +133,48 @@ export async function createRpc(parts: RpcParts, options: RpcOptions): Promise<R
   return {
     socket,
     url,
+    dispatcher,
     async close() {
       routes.close();
       await Promise.all([stop(local), ...(remote ? [stop(remote)] : [])]);
       await unlink(socket).catch(() => undefined);
     },
   };
+}
+
+/** Serves the dashboard with these methods on a loopback port, for the operator's computer. Its token ends with it. */
+export async function serveDashboard(
+  methods: readonly RpcMethod[],
+  port: number,
+  isReadOnly: boolean,
+): Promise<{ readonly link: string; close(): Promise<void> }> {
+  const token = randomBytes(32).toString('base64url');
+  const dispatcher = createDispatcher(methods, () => undefined);
+  const server = serve(
+    async (request, response) => {
+      if (!(await admit(server, request, response, authorised(request, token)))) return;
+      if (request.method !== 'POST' || pathOf(request) !== '/rpc')
+        throw new PresageError('RPC_METHOD', 'only POST /rpc is forwarded');
+      await answerCall(dispatcher, request, response, isReadOnly);
+    },
+    { failed: (response, error) => sendError(response, coded(error)) },
+  );
+  await listenOn(server, { host: '127.0.0.1', port });
+  return { link: `http://127.0.0.1:${portOf(server)}/#token=${token}`, close: () => stop(server) };
+}
+
+/** Guards a loopback port, and serves the dashboard's files. Returns whether the request still needs a response. */
+async function admit(
+  server: Server,
+  request: IncomingMessage,
+  response: ServerResponse,
+  hasToken: boolean,
+): Promise<boolean> {
+  refuseForeign(request, portOf(server));
+  const asset = request.method === 'GET' && (await findAsset(pathOf(request)));
+  if (asset) reply(response, 200, asset.text, asset.type, ASSET_HEADERS);
+  else if (!hasToken) throw new PresageError('RPC_UNAUTHORISED');
+  return !asset;
 }
 
 /** Handles requests from the socket and from the loopback port. */
@@ -159,22 +196,7 @@ class Routes {
     const error = coded(thrown);
     this.#parts.metrics.count('errors_total', { code: error.code });
     if (error.code === 'INTERNAL') this.#parts.log.error('RPC request failed', { error });
-    if (response.headersSent || response.destroyed) {
-      response.destroy();
-      return;
-    }
-    const status = STATUS[error.code] ?? 500;
-    // The server does not read the rest of a rejected body.
-    const extra: Record<string, string> = { connection: 'close' };
-    if (status === 401) extra['www-authenticate'] = 'Bearer realm="presage"';
-    const message = error.code === 'INTERNAL' ? 'internal error' : error.message;
-    reply(
-      response,
-      status,
-      JSON.stringify({ code: error.code, message, remedy: error.remedy }),
-      JSON_TYPE,
-      extra,
-    );
+    sendError(response, error);
   }
 
   async handle(request: IncomingMessage, response: ServerResponse, isReadOnly = false): Promise<void> {
@@ -207,17 +229,46 @@ class Routes {
   }
 
   async #call(request: IncomingMessage, response: ServerResponse, isReadOnly: boolean): Promise<void> {
-    const gone = new AbortController();
-    response.once('close', () => gone.abort());
-    const signal = AbortSignal.any([gone.signal, this.#closing.signal]);
-    const body = await readBody(request, BODY_BYTES_MAX);
     const started = performance.now();
-    const answer = await this.#dispatcher.answer(body, { signal, ...(isReadOnly && { isReadOnly }) });
+    await answerCall(this.#dispatcher, request, response, isReadOnly, this.#closing.signal);
     this.#parts.metrics.observe('rpc_seconds', (performance.now() - started) / 1000);
-    if (response.destroyed) return;
-    if (answer === undefined) response.writeHead(204).end();
-    else reply(response, 200, answer, JSON_TYPE);
   }
+}
+
+async function answerCall(
+  dispatcher: Dispatcher,
+  request: IncomingMessage,
+  response: ServerResponse,
+  isReadOnly: boolean,
+  closing?: AbortSignal,
+): Promise<void> {
+  const gone = new AbortController();
+  response.once('close', () => gone.abort());
+  const signal = closing ? AbortSignal.any([gone.signal, closing]) : gone.signal;
+  const body = await readBody(request, BODY_BYTES_MAX);
+  const answer = await dispatcher.answer(body, { signal, ...(isReadOnly && { isReadOnly }) });
+  if (response.destroyed) return;
+  if (answer === undefined) response.writeHead(204).end();
+  else reply(response, 200, answer, JSON_TYPE);
+}
+
+function sendError(response: ServerResponse, error: PresageError): void {
+  if (response.headersSent || response.destroyed) {
+    response.destroy();
+    return;
+  }
+  const status = STATUS[error.code] ?? 500;
+  // The server does not read the rest of a rejected body.
+  const extra: Record<string, string> = { connection: 'close' };
+  if (status === 401) extra['www-authenticate'] = 'Bearer realm="presage"';
+  const message = error.code === 'INTERNAL' ? 'internal error' : error.message;
+  reply(
+    response,
+    status,
+    JSON.stringify({ code: error.code, message, remedy: error.remedy }),
+    JSON_TYPE,
+    extra,
+  );
 }
 
 const JSON_TYPE = 'application/json; charset=utf-8';
@@ -243,7 +294,7 @@ function reply(
 
 function serve(
   handler: (request: IncomingMessage, response: ServerResponse) => void | Promise<void>,
-  routes: Routes,
+  routes: Pick<Routes, 'failed'>,
 ): Server {
   const server = createServer(
     {

@@ -125,15 +125,41 @@ async function textOf(response: IncomingMessage, endpoint: RpcEndpoint): Promise
   return Buffer.concat(parts).toString('utf8');
 }
 
-function transportError(error: Error, { name }: RpcEndpoint): PresageError {
+function transportError(error: Error, { name, options }: RpcEndpoint): PresageError {
   if (error instanceof PresageError) return error;
-  const { code } = error as NodeJS.ErrnoException;
   if (error.name === 'AbortError') return new PresageError('CANCELLED', undefined, {}, error);
-  const why =
-    code === 'ENOENT' || code === 'ECONNREFUSED'
-      ? 'it is not running'
-      : code === 'EACCES'
-        ? 'the socket belongs to another user'
-        : error.message;
-  return new PresageError('RPC_UNREACHABLE', `cannot connect to ${name}: ${why}`, {}, error);
+  const { code = '' } = error as NodeJS.ErrnoException;
+  const [why = error.message, remedy] = options.socketPath
+    ? socketFailure(code)
+    : networkFailure(code, options);
+  return new PresageError('RPC_UNREACHABLE', `cannot connect to ${name}: ${why}`, { remedy }, error);
+}
+
+/** A cause, if it says more than the message of the error, and its remedy. */
+type Failure = readonly [why?: string | undefined, remedy?: string];
+
+function socketFailure(code: string): Failure {
+  if (code === 'EACCES')
+    return ['the socket belongs to another user', 'Run the command as the user of the daemon, or as root.'];
+  return code === 'ENOENT' || code === 'ECONNREFUSED' ? ['it is not running'] : [];
+}
+
+function networkFailure(code: string, { hostname }: RequestOptions): Failure {
+  if (code === 'ENOTFOUND' || code === 'EAI_AGAIN')
+    return [`the name ${hostname} has no address`, 'Check the host name in the URL, and your resolver.'];
+  if (code === 'ECONNREFUSED')
+    return ['the port is closed', 'Check the port in the URL, and that the daemon runs and listens there.'];
+  if (code === 'ERR_TLS_CERT_ALTNAME_INVALID')
+    return [undefined, 'Use a host name that the certificate has, such as that of the site.'];
+  if (/CERT|_SIGNATURE$/.test(code))
+    return [
+      undefined,
+      'Give the PoP a valid certificate, or trust its issuer with `ca` or NODE_EXTRA_CA_CERTS.',
+    ];
+  if (/^(EPROTO|ERR_SSL|HPE_)/.test(code))
+    return [
+      undefined,
+      'Check whether this port speaks https:// or http://, and whether it has a certificate for this name.',
+    ];
+  return [undefined, 'Check the URL, and the network and firewalls on the way.'];
 }

@@ -11,7 +11,11 @@ import {
   RECALL_CALL,
   STANDING_CALL,
 } from '../../../protocol/admin/operator/change-calls.ts';
-import { type HistoryReport, mergeHistories } from '../../../protocol/admin/operator/history.ts';
+import {
+  type HistoryReport,
+  mergeHistories,
+  type Revision,
+} from '../../../protocol/admin/operator/history.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import { openCharter, type SignedCharter } from '../../../protocol/cluster/charter/document.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
@@ -114,6 +118,21 @@ export function chooseRevision<R extends { readonly version: number }>(
       remedy: '`presage changes` lists the versions. For another one, apply its file.',
     },
   );
+}
+
+type Recorded = Pick<Revision, 'version' | 'previous' | 'differences'>;
+
+/** Returns the question to ask before a `rollback` without a version, if the newest revision has itself undone one. */
+export function repeatedRollback([last, undone, ...earlier]: readonly Recorded[]): string | undefined {
+  const changes = ({ differences }: Recorded, isReversed: boolean) =>
+    differences
+      .map(({ where, key, from, to }) => JSON.stringify([where, key, isReversed ? [to, from] : [from, to]]))
+      .sort()
+      .join();
+  if (!last || !undone || last.differences.length === 0 || changes(last, true) !== changes(undone, false))
+    return undefined;
+  const further = earlier[1] ? ` To go further back, run \`presage rollback ${earlier[1].version}\`.` : '';
+  return `Version ${last.version} has undone version ${undone.version}.${further}\nRestore version ${undone.version}?`;
 }
 
 /** Fetches an earlier charter; see `chooseRevision`. PoPs that have joined since keep their regions. */

@@ -33,6 +33,8 @@ export interface ApplyRunOptions {
   readonly clock: Clock;
   readonly dryRun: boolean;
   readonly force: boolean;
+  /** Asks a person whether to accept the risks of the plan, in place of `force`. */
+  readonly accepts?: (() => Promise<boolean>) | undefined;
   /** Undefined for no canary. */
   readonly canaryMs: number | undefined;
   /** Whether the operator has asked for a canary. */
@@ -137,7 +139,9 @@ function* steps(target: ApplyTarget, options: ApplyRunOptions, progress: ApplyPr
     missing: [],
     renewed: [],
   };
-  if (plan.risks.length > 0 && !options.force) return { outcome: 'refused', ...result, trial: null };
+  const isAccepted =
+    plan.risks.length === 0 || options.force || (options.accepts && (yield* wait(options.accepts())));
+  if (!isAccepted) return { outcome: 'refused', ...result, trial: null };
   if (options.dryRun) return { outcome: isUnchanged ? 'unchanged' : 'planned', ...result, trial: null };
 
   // 3: the canary.

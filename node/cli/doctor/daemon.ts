@@ -11,6 +11,8 @@ import { type Finding, failure, findingOf, ok, reasonOf, skipped, warning } from
 
 export interface DaemonReport extends Result<'peers'> {
   readonly status: Result<'status'>;
+  /** Version of the charter that the daemon obeys, if its release tells. */
+  readonly charterVersion?: number | undefined;
 }
 
 /** Returns the state of the daemon, or `undefined` if none runs. Throws if it runs but cannot be queried. */
@@ -23,7 +25,12 @@ export async function queryDaemon(dataDir: string): Promise<DaemonReport | undef
       ...one,
       code: problemCodeOf(one.code),
     }));
-    return { status: { ...status, problems }, ...(await client.call('peers', {})) };
+    const history = await client.call('changes', { limit: 1 }).catch(() => undefined);
+    return {
+      status: { ...status, problems },
+      charterVersion: history?.changes[0]?.version,
+      ...(await client.call('peers', {})),
+    };
   } catch (error) {
     if (['ENOENT', 'ENOTDIR', 'ECONNREFUSED'].includes(reasonOf(coded(error).cause ?? error)))
       return undefined;

@@ -93,7 +93,9 @@ export async function checkCharter(
   }
   // A running daemon reports them itself.
   if (!daemon) findings.push(...[...presetProblems(sites)].map(findingOf));
-  const decided = daemon?.status.agreement?.charterVersion || version;
+  // A PoP obeys a charter at once. Consensus follows some epochs later, and needs no help.
+  const decided =
+    Math.max(daemon?.charterVersion ?? 0, daemon?.status.agreement?.charterVersion ?? 0) || version;
   if (decided < version)
     warn(`the cluster still uses version ${decided}`, 'Send SIGHUP to the daemon, and wait a few epochs.');
   if (decided > version)

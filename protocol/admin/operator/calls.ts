@@ -19,6 +19,8 @@ export interface OperatorCall<Request = unknown, Reply = unknown> {
   readonly name: string;
   /** Whether the call needs the operator's own key, or a charter key is enough. */
   readonly role: 'operator' | 'charter';
+  /** Set if no other PoP may pass the call on, because it could read the request and the reply. */
+  readonly isConfidential?: true;
   readonly request: Codec<Request>;
   readonly reply: Codec<Reply>;
 }

@@ -25,7 +25,7 @@ export const RULED = [
 const authorityPort = (port: number): number => port + 5;
 
 export const hasFeatures = async (program: Program): Promise<boolean> =>
-  /^ {2}watched /m.test((await program.run(['--help'])).out);
+  /^Usage: presage watched /.test((await program.run(['watched', '--help'])).out);
 
 /** Returns the end of a charter that uses the features. */
 export const featuresToml = (port: number): string => `

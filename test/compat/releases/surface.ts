@@ -63,7 +63,7 @@ function changesOf(name: string, before: ReadonlySet<string>, now: ReadonlySet<s
 
 /** Adds a command with its flags and variables, and all commands below it. */
 async function addCommand(surface: Surface, program: Program, words: readonly string[]): Promise<void> {
-  const { out } = await program.run([...words, '--help']);
+  const { out } = await program.run(words.length === 0 ? ['help', '--all'] : [...words, '--help']);
   const command = ['presage', ...words].join(' ');
   surface.add(`command ${command}`);
   for (const [, short, long, value] of out.matchAll(/^ {2}(?:(-\w), )?(--[\w-]+)( <)?/gm))

@@ -24,6 +24,7 @@ import {
   signOrder,
 } from '../../../protocol/admin/operator/orders.ts';
 import { openReceipt, signReceipt } from '../../../protocol/admin/operator/receipts.ts';
+import { RPC_CALL } from '../../../protocol/admin/operator/rpc-call.ts';
 import { sumOfRehearsals } from '../../../protocol/admin/rehearsal/report.ts';
 import { issueDelegation } from '../../../protocol/cluster/membership/delegation.ts';
 import { rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
@@ -208,6 +209,7 @@ export const operationTargets: readonly Target[] = [
     { sites: [[site, { uses: 1, demand: 40.5 }]], days: [{}, { uses: 1 }] },
   ]),
   codecTarget('cancellation', CANCELLATION_PROTOCOL.request, ['ab'.repeat(16) as Key16]),
+  codecTarget('forwarded-rpc', RPC_CALL.request, [{ id: new Uint8Array(16), body: null }]),
   codecTarget('top-request', TOP_PROTOCOL.request, [{ by: 'errors', site, match: '/a', spanMs: 60_000 }]),
   codecTarget('top-report', TOP_PROTOCOL.reply, [
     { rows: [{ site, url: 'h/a', ...emptySums(), errorCause: '500', missCause: null }], totals: emptySums() },

@@ -239,7 +239,7 @@ describe('ingest', () => {
 
 describe('runCli', () => {
   it('prints help for every command', async () => {
-    const { out, code } = await run(['--help']);
+    const { out, code } = await run(['help', '--all']);
     expect(code).toBe(0);
     const names = [...out.matchAll(/^ {2}([a-z]+)/gm)].map((match) => match[1]);
     for (const name of 'start demo keys status peers epochs trending forecast plan replicas tag explain accuracy purge announce signal ingest link sign dns config simulate predict preload release'.split(
@@ -251,8 +251,17 @@ describe('runCli', () => {
     }
   });
 
-  it('lists every command in a small, named group', async () => {
+  it('fits the commands of daily work on one screen, and suggests the others too', async () => {
     const { out } = await run(['--help']);
+    const lines = out.trimEnd().split('\n');
+    expect([lines.length < 24, lines.filter(({ length }) => length > 80)]).toEqual([true, []]);
+    const all = (await run(['help', '--all'])).out;
+    for (const [row] of out.matchAll(/^ {2}[a-z]+ /gm)) expect(all).toContain(`\n${row}`);
+    expect((await run(['acuracy'])).err).toContain('Did you mean accuracy?');
+  });
+
+  it('lists every command in a small, named group', async () => {
+    const { out } = await run(['help', '--all']);
     const namesIn = (text: string) => text.match(/(?<=^ {2})[a-z]+/gm) ?? [];
     const groups = (out.match(/^Commands .*\n(?: .*\n)+/gm) ?? []).map(namesIn);
     expect(groups.flat()).toEqual(namesIn(out));

@@ -4,7 +4,7 @@ import { counted, duration, exact, size } from './format.ts';
 import { html, type Markup, type MarkupContent } from './markup.ts';
 import { type Column, marked, note, popLink, type Row, table } from './parts.ts';
 import { query, type RpcQuery, whenLoaded } from './query.ts';
-import { gapNotes } from './top.ts';
+import { gapNotes, recentSection } from './top.ts';
 
 const LISTED_MAX = 100;
 const STATUSES = ['2xx', '3xx', '4xx', '5xx'];
@@ -62,6 +62,7 @@ export function tailView({ pops }: Overview, subject: string): Markup {
   const { match, status, cache, pop } = tail.params;
   const popNames = pops.map(({ name }) => name);
   return html`<section><h1>Requests as they happen.</h1></section>
+    ${match && recentSection(match)}
     <section>
       <form id="tail" class="choices">
         <input name="match" type="search" value="${match}" aria-label="URL contains" placeholder="URL contains">

@@ -51,6 +51,19 @@ export function failingSection(site = ''): MarkupContent {
   );
 }
 
+/** What was counted for the URLs that contain `match`. A tail has only the requests after its start. */
+export function recentSection(match: string): MarkupContent {
+  const { result } = query('top', { by: 'errors', match, limit: FAILING_MAX, spanMs: display.topSpanMs });
+  const found =
+    result?.urls.length === 0
+      ? query('top', { by: 'requests', match, limit: FAILING_MAX, spanMs: display.topSpanMs }).result
+      : result;
+  return (
+    !!found?.urls.length &&
+    section('Counted so far', `in the last ${duration(found.spanMs)}`, urlTable(found))
+  );
+}
+
 /** `subject` is a ranking, and optionally a slash and a site. */
 export function topView(_overview: Overview, subject: string): Markup {
   const [name = '', site = ''] = subject.split('/');

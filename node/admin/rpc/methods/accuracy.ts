@@ -128,9 +128,10 @@ interface Needs extends Pick<Naming, 'nameOf'> {
 
 export const accuracy = method({
   summary: 'Compare past forecasts with actual demand',
+  rights: 'read',
   params: v.strictObject({ region: v.optional(text('Only forecasts for this region')) }),
   result,
-  command: { options: { region: '--region <REGION>' } },
+  command: { section: 'demand', options: { region: '--region <REGION>' } },
 
   async run({ region: name }, daemon: Needs): Promise<Accuracy> {
     const region = regionOf(daemon, name);

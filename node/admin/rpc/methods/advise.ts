@@ -71,12 +71,13 @@ interface Needs {
 
 export const advise = method({
   summary: 'Show why requests wait for the origin, and propose rules for shadow mode',
+  rights: 'operator',
   params: v.strictObject({ site: v.optional(text('Only this site')), limit: limit(10) }),
   result: v.object({
     sites: list(siteAdvice, 'Sites that had requests at this PoP lately'),
     checks: v.optional(v.pipe(checkResults, v.description('As from `checks`'))),
   }),
-  command: { options: { site: '--site <ID>', limit: '--limit <N>' } },
+  command: { section: 'rules', options: { site: '--site <ID>', limit: '--limit <N>' } },
 
   async run({ site: wanted, limit: rows }, { clock, monitor, sites, waits }: Needs) {
     const chosen = sites.all.filter(({ id }) => wanted === undefined || id === wanted);

@@ -61,6 +61,7 @@ interface Needs extends Naming, PreloadNeeds {
 
 export const announce = method({
   summary: 'Announce future demand, such as a launch',
+  rights: 'operator',
   params: v.strictObject({
     url: text('URL of the resource'),
     at: instant('When demand starts, demand time'),
@@ -84,6 +85,7 @@ export const announce = method({
     warnings: list(v.string(), 'Reasons why the announcement may have no effect. It is made all the same'),
   }),
   command: {
+    section: 'demand',
     usage: '<URL>',
     options: {
       at: '--at <TIME>',
@@ -163,6 +165,7 @@ const lookUpName = (daemon: Needs, { key16, by }: ListedAnnouncement) =>
 
 export const announceList = method({
   summary: 'List the open announcements of all PoPs',
+  rights: 'read',
   params: v.strictObject({}),
   result: v.object({
     announcements: list(
@@ -177,7 +180,7 @@ export const announceList = method({
       'Announcements up to ten minutes after their start, the earliest first. A PoP that has just started learns those of others within a minute',
     ),
   }),
-  command: {},
+  command: { section: 'demand' },
 
   async run(_, daemon: Needs) {
     const { replicas } = daemon.store;
@@ -214,6 +217,7 @@ export const announceList = method({
 
 export const announceCancel = method({
   summary: 'Cancel the announcements of a URL, at all PoPs',
+  rights: 'operator',
   params: v.strictObject({ url: text('URL of the resource') }),
   result: v.object({
     ...named,
@@ -222,7 +226,11 @@ export const announceCancel = method({
       'Names of the PoPs that have announced it and will repeat that: unreachable, or of an older version',
     ),
   }),
-  command: { usage: '<URL>', exit: ({ pending }) => (pending.length > 0 ? INCOMPLETE : 0) },
+  command: {
+    section: 'demand',
+    usage: '<URL>',
+    exit: ({ pending }) => (pending.length > 0 ? INCOMPLETE : 0),
+  },
 
   async run({ url }, daemon: Needs) {
     const { key16, key = key16 } = resourceOf(daemon, url);

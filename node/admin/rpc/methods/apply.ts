@@ -46,6 +46,7 @@ const request = v.object({
 
 export const applyPlan = method({
   summary: 'Compare a configuration with the one in effect',
+  rights: 'local',
   params: v.strictObject({
     content,
     requests: v.optional(list(request, "Requests to predict the effect on, instead of the PoP's sample")),
@@ -69,6 +70,7 @@ export const applyPlan = method({
 
 export const applyHold = method({
   summary: 'Reserve the PoP for one change, for ten seconds',
+  rights: 'local',
   params: v.strictObject({ run }),
   result: v.object({ trial: nullable(v.pipe(CANARY_REPORT, v.description('The canary of this change'))) }),
   run(params, daemon: Needs) {
@@ -79,6 +81,7 @@ export const applyHold = method({
 
 export const applyTry = method({
   summary: 'Serve the sites of a configuration while the hold lasts',
+  rights: 'local',
   params: v.strictObject({
     run,
     content,
@@ -93,6 +96,7 @@ export const applyTry = method({
 
 export const applyConfirm = method({
   summary: 'Load the configuration file, as SIGHUP does',
+  rights: 'local',
   params: v.strictObject({ run, content }),
   result: done,
   async run(params, daemon: Needs & { reload(): void }) {
@@ -104,6 +108,7 @@ export const applyConfirm = method({
 
 export const applyRelease = method({
   summary: 'End a hold, and a canary that was not confirmed',
+  rights: 'local',
   params: v.strictObject({ run }),
   result: done,
   run(params, { canary }: Needs) {
@@ -114,6 +119,7 @@ export const applyRelease = method({
 
 export const applyInterrupt = method({
   summary: 'End the canary of another change',
+  rights: 'local',
   params: v.strictObject({ run }),
   result: done,
   run(params, daemon: Needs) {
@@ -125,6 +131,7 @@ export const applyInterrupt = method({
 
 export const applyRecall = method({
   summary: 'Save an earlier version of the configuration file',
+  rights: 'local',
   params: v.strictObject({ hash: text('Its hash, from `changes`') }),
   result: v.object({ path: text('File in the data directory') }),
   run: async (params, daemon: Needs) => ({ path: await fileOf(daemon).recall(params.hash) }),

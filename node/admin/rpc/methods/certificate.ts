@@ -69,9 +69,10 @@ function printRows(rows: readonly Row[]): string {
 
 export const certificateList = method({
   summary: 'List the automatic TLS certificates of this PoP',
+  rights: 'read',
   params: v.strictObject({}),
   result: v.object({ certificates: list(row, 'Sites with `certificate = "auto"` that allow this PoP') }),
-  command: {},
+  command: { section: 'access' },
 
   run: (_params, daemon: Needs) => ({
     certificates: daemon.certificates.states().map((state) => rowOf(daemon, state)),
@@ -83,12 +84,14 @@ export const certificateList = method({
 
 export const certificateRenew = method({
   summary: 'Order a new TLS certificate for a site now',
+  rights: 'operator',
   params: v.strictObject({
     site: text('Id of the site'),
     timeoutMs: v.optional(integer(1, 600_000, 'Longest wait, after which the order continues, ms'), 120_000),
   }),
   result: row,
   command: {
+    section: 'access',
     usage: '<SITE>',
     options: { timeoutMs: '--timeout <MS>' },
     progress: () => 'ordering a certificate, which takes a few seconds',

@@ -33,6 +33,7 @@ export type Changes = v.InferOutput<typeof result>;
 
 export const changes = method({
   summary: 'List the last charters, with signers and differences',
+  rights: 'operator',
   params: v.strictObject({ limit: v.optional(integer(1, HISTORY_MAX, 'Number of versions'), HISTORY_MAX) }),
   result,
   run: async ({ limit }, daemon: { readonly charterHistory: { report(): Promise<HistoryReport> } }) => ({

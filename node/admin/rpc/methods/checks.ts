@@ -6,9 +6,10 @@ import { method } from './method.ts';
 export const checks = method({
   summary:
     'Show what rules in shadow mode would save and break, and what spot checks have found, at all PoPs',
+  rights: 'read',
   params: v.strictObject({ site: v.optional(text('Only this site')) }),
   result: checkResults,
-  command: { options: { site: '--site <ID>' } },
+  command: { section: 'rules', options: { site: '--site <ID>' } },
 
   run: ({ site }, { monitor }: { readonly monitor: CheckSource }) => monitor.checks(site),
 

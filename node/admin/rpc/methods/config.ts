@@ -7,6 +7,7 @@ import { method } from './method.ts';
 /** `presage config` prints the configuration without this call, unless it is given `--running`. */
 export const config = method({
   summary: 'Return the configuration of the running daemon',
+  rights: 'operator',
   params: v.strictObject({}),
   result: v.object({
     file: nullable(text('Configuration file')),

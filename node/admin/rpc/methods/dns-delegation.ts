@@ -12,6 +12,7 @@ interface Needs {
 
 export const dnsDelegation = method({
   summary: 'Print the records that delegate your zones to the PoPs',
+  rights: 'operator',
   params: v.strictObject({}),
   result: v.object({
     records: list(
@@ -23,7 +24,7 @@ export const dnsDelegation = method({
       'Records for the parent zones. Zones with NS records in their file are left out.',
     ),
   }),
-  command: { exit: ({ records }) => (records.length > 0 ? 0 : 1) },
+  command: { section: 'access', exit: ({ records }) => (records.length > 0 ? 0 : 1) },
 
   run(_params, { routing, zones }: Needs) {
     const servers = routing.nameServers().filter(({ isListed }) => isListed);

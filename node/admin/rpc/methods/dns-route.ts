@@ -38,6 +38,7 @@ const candidate = v.object({
 
 export const dnsRoute = method({
   summary: 'Show to which PoP DNS sends an address, and why',
+  rights: 'read',
   params: v.strictObject({
     address: text('IP address of a client, or of its resolver'),
     site: v.optional(text('Id or host name of the site; by default the first with a zone')),
@@ -50,7 +51,7 @@ export const dnsRoute = method({
     by: choice(CLUES, 'What has decided the region'),
     pops: list(candidate, 'All PoPs, nearest first'),
   }),
-  command: { usage: '<ADDRESS>', options: { site: '--site <SITE>' } },
+  command: { section: 'access', usage: '<ADDRESS>', options: { site: '--site <SITE>' } },
 
   run({ address, site: name }, { geography, routing: { current }, sites }: Needs) {
     if (!isAddress(address)) throw new PresageError('RPC_PARAMS', `${address} is no IP address`);

@@ -25,6 +25,7 @@ interface Needs extends DeliveryNeeds {
 /** Certificate authorities read such records to verify a domain (RFC 8555, DNS-01). */
 export const dnsSet = method({
   summary: 'Publish a TXT record on all PoPs, such as for DNS-01',
+  rights: 'operator',
   params: v.strictObject({
     name: text('Domain name in a DNS zone of this PoP, or an ACME challenge with a CNAME record into one'),
     type: v.optional(choice(['TXT'], 'Type of the record'), 'TXT'),
@@ -38,6 +39,7 @@ export const dnsSet = method({
     ...delivery,
   }),
   command: {
+    section: 'access',
     usage: '<NAME> <TYPE> <VALUE>',
     options: { ttlSeconds: '--ttl <SECONDS>', ...WAITING_OPTIONS },
     exit: exitCode,

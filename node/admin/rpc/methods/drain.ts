@@ -48,6 +48,7 @@ const pop = v.optional(text('Name or peer id of the PoP; this PoP by default'));
 
 export const drain = method({
   summary: 'Remove a PoP from DNS and let its clients finish',
+  rights: 'operator',
   params: v.strictObject({
     pop,
     forMs: v.optional(integer(1, 365 * DAY_MS, 'Time after which the drain ends by itself, ms')),
@@ -78,7 +79,9 @@ export const drain = method({
     ...delivery,
   }),
   command: {
+    section: 'pop',
     usage: '[POP]',
+    subject: (params) => params.pop,
     options: {
       forMs: '--for <DURATION>',
       reason: '--reason <TEXT>',
@@ -142,13 +145,19 @@ export const drain = method({
 
 export const undrain = method({
   summary: 'Return a drained PoP to DNS',
+  rights: 'operator',
   params: v.strictObject({ pop }),
   result: v.object({
     name: text('Name of the PoP'),
     wasDrained: boolean('Whether it was drained before the call'),
     ...delivery,
   }),
-  command: { usage: '[POP]', exit: ({ complete }) => (complete ? 0 : 1) },
+  command: {
+    section: 'pop',
+    usage: '[POP]',
+    subject: (params) => params.pop,
+    exit: ({ complete }) => (complete ? 0 : 1),
+  },
 
   async run(params, daemon: Needs) {
     const { drains, clock } = daemon;

@@ -31,9 +31,10 @@ const epoch = v.object({
 
 export const epochs = method({
   summary: 'List recent epochs: requests, forecasts and transfers',
+  rights: 'read',
   params: v.strictObject({ limit: limit(20) }),
   result: v.object({ epochs: list(epoch, 'Epochs, newest first') }),
-  command: { options: { limit: '--limit <N>' } },
+  command: { section: 'demand', options: { limit: '--limit <N>' } },
 
   async run({ limit: rows }, { actors }: { readonly actors: Pick<Actors, 'forecaster'> }) {
     const status = await actors.forecaster.ask<ForecasterStatus>(

@@ -82,6 +82,7 @@ interface Needs extends Naming {
 
 export const explain = method({
   summary: 'Explain why a resource is or is not stored here',
+  rights: 'operator',
   params: v.strictObject({ resource, ...REQUEST_PARAMS }),
   result: v.object({
     ...named,
@@ -90,6 +91,7 @@ export const explain = method({
     steps: list(step, 'Stages in the order of an epoch'),
   }),
   command: {
+    section: 'content',
     usage: '<RESOURCE>',
     options: REQUEST_OPTIONS,
     verbose: 'Also show the figures of each step, the utility, and what each PoP expects',

@@ -22,6 +22,7 @@ interface Needs {
 /** It writes a file, because the link to the dashboard must not give access to the secrets in the charter. */
 export const exportDocuments = method({
   summary: 'Save the signed documents, for a new operator.key',
+  rights: 'local',
   params: v.strictObject({
     address: v.optional(text('Public address of a standalone PoP whose configuration names none')),
   }),
@@ -29,7 +30,7 @@ export const exportDocuments = method({
     path: text('File in the data directory, for `presage keys recover`'),
     version: count('Version of the charter in it'),
   }),
-  command: { options: { address: '--address <IP>' } },
+  command: { section: 'cluster', options: { address: '--address <IP>' } },
 
   async run({ address }, { config, siteFile, operatorHandler, identity, operator }: Needs) {
     const charter = operator.charters.signed();

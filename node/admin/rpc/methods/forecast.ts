@@ -49,9 +49,10 @@ interface Needs extends Naming {
 
 export const forecast = method({
   summary: 'Show the expected requests for a resource, by region',
+  rights: 'read',
   params: v.strictObject({ resource, region: v.optional(text('Only requests from this region')) }),
   result: v.object({ ...named, regions: list(regionForecast, 'Regions, most expected requests first') }),
-  command: { usage: '<RESOURCE>', options: { region: '--region <REGION>' } },
+  command: { section: 'demand', usage: '<RESOURCE>', options: { region: '--region <REGION>' } },
 
   async run({ resource: wanted, region: name }, daemon: Needs) {
     const { key16 } = resourceOf(daemon, wanted);

@@ -27,13 +27,14 @@ const notConfigured = (kind: string) =>
 
 export const frontConfig = method({
   summary: 'Print the configuration for a cache in front',
+  rights: 'operator',
   params: v.strictObject({
     kind: choice(FRONT_KINDS, 'Kind of the front; lease prints an example for HAProxy'),
   }),
   result: v.object({
     files: list(v.object({ path: text('Usual path on Debian'), content: v.string() }), 'Configuration files'),
   }),
-  command: { usage: '<KIND>' },
+  command: { section: 'pop', usage: '<KIND>' },
 
   async run({ kind }, { config, identity, sites, fronts }: Needs) {
     const listen = plainEndpoint(config.http);
@@ -63,6 +64,7 @@ export const frontConfig = method({
 
 export const frontCheck = method({
   summary: 'Test caching, clearing, counting and failover',
+  rights: 'operator',
   params: v.strictObject({
     timeoutMs: v.optional(integer(1, 600_000, 'Longest wait for the result, ms'), 120_000),
   }),
@@ -79,6 +81,7 @@ export const frontCheck = method({
     ),
   }),
   command: {
+    section: 'pop',
     options: { timeoutMs: '--timeout <MS>' },
     progress: () => 'testing the front, which takes a few seconds',
     exit: ({ ok }) => (ok ? 0 : 1),

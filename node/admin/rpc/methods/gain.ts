@@ -19,13 +19,17 @@ interface Needs {
 
 export const gain = method({
   summary: 'Show what replication has gained and cost, at all PoPs',
+  rights: 'read',
   params: v.strictObject({
     site: v.optional(v.pipe(v.string(), v.maxLength(64), v.description('Id of one site'))),
     days: v.optional(integer(1, DAYS_MAX, 'Number of days up to today'), WEEK_DAYS),
     limit: limit(SITE_ROWS_MAX),
   }),
   result: gainResult,
-  command: { options: { site: '--site <ID>', days: '--days <N>', limit: '--limit <N>' } },
+  command: {
+    section: 'monitoring',
+    options: { site: '--site <ID>', days: '--days <N>', limit: '--limit <N>' },
+  },
 
   run: (query, { monitor }: Needs) => monitor.gain(query),
 

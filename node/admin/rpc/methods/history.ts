@@ -35,6 +35,7 @@ interface Needs {
 
 export const history = method({
   summary: 'Return the traffic of up to seven days',
+  rights: 'read',
   params: v.strictObject({
     pop: v.optional(text('Name of a PoP; by default the sum of all PoPs')),
     spanMs: v.optional(integer(60_000, 168 * HOUR_MS, 'Longest time to look back, ms'), HOUR_MS),

@@ -40,6 +40,7 @@ interface Needs {
 /** `presage ingest` reads access logs and sends them in several calls. */
 export const ingest = method({
   summary: 'Import requests that another cache served',
+  rights: 'operator',
   params: v.strictObject({
     host: v.optional(text('Host name of requests without one')),
     observations: v.pipe(

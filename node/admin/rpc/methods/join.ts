@@ -4,6 +4,7 @@ import { method } from './method.ts';
 
 export const joinCluster = method({
   summary: 'Restart a standalone PoP as the first member of a cluster',
+  rights: 'local',
   params: v.strictObject({ token: text('Token from `presage keys recover`, for the export of this PoP') }),
   result: v.object({ cluster: text('Name of the cluster') }),
   run: async ({ token }, daemon: { becomeMember(token: string): Promise<string> }) => ({

@@ -7,6 +7,7 @@ import { method } from './method.ts';
 
 export const link = method({
   summary: 'Print the DNS name of a resource',
+  rights: 'operator',
   params: v.strictObject({ url: text('URL of the resource') }),
   result: v.object({
     url: text('The URL in the call'),
@@ -16,7 +17,7 @@ export const link = method({
     name: nullable(text('DNS name of a PoP that stores the resource; null if the site has no zone')),
     link: nullable(text('URL with that name')),
   }),
-  command: { usage: '<URL>' },
+  command: { section: 'access', usage: '<URL>' },
 
   run({ url }, daemon: Pick<Naming, 'names' | 'sites'>) {
     const { key16, key, site } = resourceOf(daemon, url);

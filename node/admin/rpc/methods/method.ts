@@ -11,7 +11,20 @@ export interface CallContext {
   readonly caller?: string;
   /** Set if the caller has the token that only reads. */
   readonly isReadOnly?: true;
+  /** Set if the call comes from another machine, with the operator's key. */
+  readonly isRemote?: true;
 }
+
+/**
+ * Who may call a method. The socket and the token of a PoP may call all.
+ * - `read`: also the token that only reads. The method changes nothing, asks no origin, and shows no setting or key.
+ * - `operator`: also `operator.key`, from another machine
+ * - `local`: nobody else, because the method works with files on the machine of the PoP
+ */
+export type Rights = 'read' | 'operator' | 'local';
+
+/** The group of a command in `presage help --all`. */
+export type Section = 'pop' | 'cluster' | 'rules' | 'monitoring' | 'content' | 'demand' | 'access' | 'more';
 
 /** How a command repeats its call until it is interrupted. */
 export interface Following<Call, Result> {
@@ -24,6 +37,7 @@ export interface Following<Call, Result> {
 
 /** The command line of a method. Help texts, ranges and defaults come from the schema of its parameters. */
 export interface MethodCommand<Call, Result> {
+  readonly section: Section;
   /** Arguments, such as `<URL>`. Each is the parameter of that name in lower case. */
   readonly usage?: string;
   /** Option of each parameter, such as `--limit <N>`. Values called `TIME` may also be ISO 8601. */
@@ -35,6 +49,8 @@ export interface MethodCommand<Call, Result> {
   /** Text for standard error after the call, if standard output must have only the result. May be empty. */
   readonly remark?: (result: Result) => string;
   readonly follow?: Following<Call, Result>;
+  /** For a command that changes one PoP, by default its own: returns the one that is named. */
+  readonly subject?: (params: Call) => string | undefined;
   /** Exit code; 0 by default. */
   readonly exit?: (result: Result, params: Call) => number;
 }
@@ -53,6 +69,7 @@ export interface MethodView<Call, Result> {
 /** One method of the local RPC. `Needs` are the parts of the daemon that it uses. */
 export interface MethodSpec<Params extends v.GenericSchema, Result extends v.GenericSchema, Needs>
   extends MethodView<v.InferInput<Params>, v.InferOutput<Result>> {
+  readonly rights: Rights;
   readonly params: Params;
   readonly result: Result;
   /** Errors reach the caller with their code. */
@@ -87,6 +104,7 @@ export function method<Params extends v.GenericSchema, Result extends v.GenericS
 /** A method with the daemon that it runs on, as the server calls it. */
 export interface RpcMethod {
   readonly name: string;
+  readonly rights: Rights;
   readonly summary: string;
   readonly params: v.GenericSchema;
   readonly result: v.GenericSchema;
@@ -94,7 +112,7 @@ export interface RpcMethod {
   readonly call: (params: unknown, context: CallContext) => unknown;
 }
 
-interface Callable<Needs> extends Pick<RpcMethod, 'summary' | 'params' | 'result'> {
+interface Callable<Needs> extends Pick<RpcMethod, 'rights' | 'summary' | 'params' | 'result'> {
   readonly call: (params: unknown, daemon: Needs, context: CallContext) => unknown;
 }
 
@@ -103,8 +121,9 @@ export const bindMethods = <Needs>(
   methods: Readonly<Record<string, Callable<Needs>>>,
   daemon: Needs,
 ): RpcMethod[] =>
-  Object.entries(methods).map(([name, { summary, params, result, call }]) => ({
+  Object.entries(methods).map(([name, { rights, summary, params, result, call }]) => ({
     name,
+    rights,
     summary,
     params,
     result,

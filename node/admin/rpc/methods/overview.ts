@@ -110,9 +110,10 @@ export type PopRow = v.InferOutput<typeof pop>;
 
 export const overview = method({
   summary: 'Show failing sites, and the problems and load of all PoPs',
+  rights: 'read',
   params: v.strictObject({}),
   result,
-  command: {},
+  command: { section: 'monitoring' },
 
   run: async (
     _params,

@@ -60,9 +60,10 @@ interface Needs extends DrainNeeds, IncompatibilityNeeds {
 
 export const peers = method({
   summary: 'List the PoPs that this PoP knows',
+  rights: 'read',
   params: v.strictObject({}),
   result: v.object({ peers: list(peer, 'This PoP, then the others by name') }),
-  command: {},
+  command: { section: 'monitoring' },
 
   async run(_params, daemon: Needs) {
     const { actors, census, identity, network } = daemon;

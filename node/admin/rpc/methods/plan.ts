@@ -32,6 +32,7 @@ interface Needs extends Pick<Naming, 'names' | 'store' | 'nameOf'> {
 
 export const plan = method({
   summary: 'Show expected requests and their target PoPs',
+  rights: 'read',
   params: v.strictObject({
     limit: limit(50),
     pop: v.optional(text('Only resources whose requests are expected at this PoP, by name or peer id')),
@@ -47,7 +48,7 @@ export const plan = method({
     bytes: count('Size of these resources, bytes'),
     placements: list(placement, 'Resources, most expected requests first'),
   }),
-  command: { options: { limit: '--limit <N>', pop: '--pop <POP>' } },
+  command: { section: 'demand', options: { limit: '--limit <N>', pop: '--pop <POP>' } },
 
   async run({ limit: rows, pop }, daemon: Needs) {
     const listed = await daemon.actors.forecaster.ask<ListedPlan>(

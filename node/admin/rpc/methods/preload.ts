@@ -70,6 +70,7 @@ const files = v.pipe(
 
 export const preloadUpload = method({
   summary: 'Send a part of a long list for release.start',
+  rights: 'operator',
   params: v.strictObject({ draft: v.optional(draft), files }),
   result: v.object({ draft, files: count('Number of different files so far') }),
 
@@ -81,6 +82,7 @@ export const preloadUpload = method({
 
 export const preloadStart = method({
   summary: 'Preload a list of files into the PoPs, and keep them there',
+  rights: 'operator',
   params: v.strictObject({
     files: v.optional(files),
     draft: v.optional(draft),
@@ -194,6 +196,7 @@ export const preloadStart = method({
 
 export const preloadList = method({
   summary: 'List the preloads that this PoP knows',
+  rights: 'read',
   params: v.strictObject({}),
   result: v.object({
     releases: list(
@@ -232,6 +235,7 @@ export const preloadList = method({
 
 export const preloadShow = method({
   summary: 'Show which PoPs hold the files of a preload',
+  rights: 'operator',
   params: v.strictObject({ id }),
   result: progress,
 
@@ -246,6 +250,7 @@ export const preloadShow = method({
 
 export const preloadCancel = method({
   summary: 'Stop loading and keeping the files of a preload',
+  rights: 'operator',
   params: v.strictObject({ id }),
   result: progress,
 
@@ -261,6 +266,7 @@ export const preloadCancel = method({
 
 export const preloadFiles = method({
   summary: 'List the hashes that this PoP holds for a preload',
+  rights: 'operator',
   params: v.strictObject({ id, cursor: v.optional(count('`next` of the previous call'), 0) }),
   result: v.object({
     files: list(

@@ -34,6 +34,7 @@ export interface PurgeNeeds extends Naming, PurgeOrderNeeds, FetchedByNeeds {
 
 export const purge = method({
   summary: 'Purge content by URL, surrogate key or prefix',
+  rights: 'operator',
   params: v.pipe(
     v.strictObject({
       ...target,
@@ -74,6 +75,7 @@ export const purge = method({
     complete: boolean('Whether the call waited and no PoP is missing'),
   }),
   command: {
+    section: 'content',
     usage: '[URL]',
     options: {
       tag: '--tag <TAG>',

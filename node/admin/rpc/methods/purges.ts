@@ -53,6 +53,7 @@ export interface PurgesNeeds extends DrainNeeds, Pick<Naming, 'sites'> {
 
 export const purges = method({
   summary: 'List the purges of the last seven days',
+  rights: 'read',
   params: v.strictObject({
     limit: v.optional(integer(1, MAX_LISTED, 'Maximum number of rows'), 20),
     site: v.optional(text('Only purges of this site')),
@@ -67,7 +68,10 @@ export const purges = method({
       'Names of the PoPs whose purges are not listed, because they did not respond',
     ),
   }),
-  command: { options: { limit: '--limit <N>', site: '--site <ID>', before: '--before <TIME>' } },
+  command: {
+    section: 'content',
+    options: { limit: '--limit <N>', site: '--site <ID>', before: '--before <TIME>' },
+  },
 
   async run({ limit, site, before }, daemon: PurgesNeeds) {
     const { identity, census, purgeLog, streams } = daemon;

@@ -49,6 +49,7 @@ interface Needs extends FetchedByNeeds {
 
 export const replicas = method({
   summary: 'List the responses stored on this PoP',
+  rights: 'operator',
   params: v.strictObject({
     limit: limit(50),
     after: v.optional(text('Value of `next` in the previous page')),
@@ -62,6 +63,7 @@ export const replicas = method({
     total: count('Stored responses'),
   }),
   command: {
+    section: 'content',
     options: {
       limit: '--limit <N>',
       after: '--after <CURSOR>',

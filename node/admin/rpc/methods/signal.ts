@@ -7,6 +7,7 @@ import { method } from './method.ts';
 /** Signals change forecasts only as far as earlier signals by RPC were followed by demand. */
 export const signal = method({
   summary: 'Report a sign of rising demand for a URL',
+  rights: 'operator',
   params: v.strictObject({
     url: text('URL of the resource'),
     strength: v.optional(number('Strength above 0, on any scale that the caller keeps to'), 1),
@@ -19,6 +20,7 @@ export const signal = method({
     reason: nullable(text('`repeated`, or the error code of the rejection')),
   }),
   command: {
+    section: 'demand',
     usage: '<URL>',
     options: { strength: '--strength <N>', at: '--at <TIME>', region: '--region <REGION>' },
   },

@@ -87,9 +87,13 @@ interface Needs {
 
 export const sites = method({
   summary: 'Show what the clients of each site get, at all PoPs',
+  rights: 'read',
   params,
   result,
-  command: { options: { site: '--site <ID>', match: '--match <TEXT>', limit: '--limit <N>' } },
+  command: {
+    section: 'monitoring',
+    options: { site: '--site <ID>', match: '--match <TEXT>', limit: '--limit <N>' },
+  },
 
   run: (query, { monitor }: Needs) => monitor.sites(query),
 

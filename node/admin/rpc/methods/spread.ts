@@ -65,6 +65,7 @@ interface Needs {
 
 export const spread = method({
   summary: 'Return demand and replicas of resources at all PoPs',
+  rights: 'read',
   params: v.strictObject({ resource: v.optional(resource) }),
   result: v.object({
     resources: list(spreadOfResource, 'The given resource, or else rising and announced ones'),

@@ -67,10 +67,11 @@ interface Needs extends DrainNeeds, UnsharedNeeds {
 
 export const status = method({
   summary: 'Show the health, load and storage of this PoP',
+  rights: 'read',
   params: v.strictObject({}),
   result: statusResult,
   print: printStatus,
-  command: { verbose: 'Also show all limits, the threads and further figures' },
+  command: { section: 'monitoring', verbose: 'Also show all limits, the threads and further figures' },
 
   async run(_params, daemon: Needs): Promise<Status> {
     const { actors, network, metrics, clock, demand, store, trainer } = daemon;

@@ -14,6 +14,7 @@ interface Needs {
 
 export const storeCheck = method({
   summary: 'Read all stored responses and remove damaged ones',
+  rights: 'operator',
   params: v.strictObject({
     timeoutMs: v.optional(integer(1, 86_400_000, 'Longest wait for the result, ms'), 3_600_000),
   }),
@@ -27,7 +28,7 @@ export const storeCheck = method({
     diskBudget: count('Value of `storage.budget`'),
     tookMs: number('Duration, ms'),
   }),
-  command: { options: { timeoutMs: '--timeout <MS>' } },
+  command: { section: 'pop', options: { timeoutMs: '--timeout <MS>' } },
 
   async run(_params, { store, config, clock }: Needs, { signal }) {
     const startedAt = clock.monotonic();

@@ -38,9 +38,10 @@ interface Needs extends Naming {
 
 export const tag = method({
   summary: 'Show the metadata of a resource',
+  rights: 'operator',
   params: v.strictObject({ resource }),
   result,
-  command: { usage: '<RESOURCE>' },
+  command: { section: 'content', usage: '<RESOURCE>' },
 
   async run({ resource: wanted }, daemon: Needs): Promise<v.InferOutput<typeof result>> {
     const { replicas, blobs, utility } = daemon.store;

@@ -63,9 +63,11 @@ interface Needs {
 
 export const tail = method({
   summary: 'Follow the requests of all PoPs as they happen',
+  rights: 'read',
   params,
   result,
   command: {
+    section: 'monitoring',
     options: {
       ...SCOPE_OPTIONS,
       status: '--status <STATUS>',

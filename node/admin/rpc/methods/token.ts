@@ -46,6 +46,7 @@ type Missing = v.InferOutput<typeof missingPop>;
 
 export const tokenCreate = method({
   summary: 'Create a token that can purge one site',
+  rights: 'operator',
   params: v.strictObject({
     name: v.pipe(
       v.string(),
@@ -57,6 +58,7 @@ export const tokenCreate = method({
   }),
   result: v.object({ ...described, token: text('The secret, which cannot be shown again'), missing }),
   command: {
+    section: 'access',
     usage: '<NAME>',
     options: { site: '--site <ID>', forMs: '--for <DURATION>' },
     remark: (result) => missingLines(result.missing).join('\n'),
@@ -76,6 +78,7 @@ export const tokenCreate = method({
 
 export const tokenList = method({
   summary: 'List the tokens of all PoPs',
+  rights: 'operator',
   params: v.strictObject({}),
   result: v.object({
     tokens: list(
@@ -90,7 +93,7 @@ export const tokenList = method({
       'Oldest first',
     ),
   }),
-  command: {},
+  command: { section: 'access' },
 
   async run(_params, daemon: Needs) {
     const tokens = await daemon.tokens.load();
@@ -129,12 +132,13 @@ export const tokenList = method({
 
 export const tokenRevoke = method({
   summary: 'Revoke a token on all PoPs',
+  rights: 'operator',
   params: v.strictObject({
     name,
     site: v.optional(text('Its site; needed if tokens of several sites have the name')),
   }),
   result: v.object({ name, missing }),
-  command: { usage: '<NAME>', options: { site: '--site <ID>' } },
+  command: { section: 'access', usage: '<NAME>', options: { site: '--site <ID>' } },
 
   async run(params, daemon: Needs) {
     // The site of a token may have left the charter.

@@ -60,9 +60,11 @@ interface Needs {
 
 export const top = method({
   summary: 'Show the URLs that fail, miss or cost most, at all PoPs',
+  rights: 'read',
   params,
   result,
   command: {
+    section: 'monitoring',
     options: { by: '--by <ORDER>', ...SCOPE_OPTIONS, spanMs: '--last <DURATION>', limit: '--limit <N>' },
   },
 

@@ -28,12 +28,13 @@ interface Needs extends Pick<Naming, 'names' | 'store'> {
 
 export const trending = method({
   summary: 'List resources with rising demand',
+  rights: 'read',
   params: v.strictObject({ limit: limit(20), region: v.optional(text('Only demand from this region')) }),
   result: v.object({
     resources: list(trend, 'Resources, steepest rise first'),
     learningMs: count('Time until usual demand is known well enough to detect a rise, ms of demand time'),
   }),
-  command: { options: { limit: '--limit <N>', region: '--region <REGION>' } },
+  command: { section: 'demand', options: { limit: '--limit <N>', region: '--region <REGION>' } },
 
   async run({ limit: rows, region: name }, daemon: Needs) {
     const region = regionOf(daemon, name);

@@ -21,12 +21,13 @@ const row = v.object({
 
 export const watched = method({
   summary: 'List the indexes that are watched for new files',
+  rights: 'read',
   params: v.strictObject({ limit: limit(50) }),
   result: v.object({
     indexes: list(row, 'The indexes that this PoP knows: failures first, then by their last change'),
     total: count('Their number, without the limit'),
   }),
-  command: { options: { limit: '--limit <N>' } },
+  command: { section: 'content', options: { limit: '--limit <N>' } },
 
   async run({ limit: most }, daemon: Needs) {
     const all = await daemon.actors.watcher.ask<WatchState[]>((reply) => ({ type: 'list', reply }), ASK_MS);

@@ -1,6 +1,7 @@
+import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { request } from 'node:http';
-import { connect, createServer } from 'node:net';
+import { type AddressInfo, connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import * as v from 'valibot';
@@ -41,7 +42,7 @@ const methods = (): RpcMethod[] => {
   const numbers = v.strictObject({ a: v.optional(v.number(), 1), b: v.optional(v.number(), 2) });
   const extra = <T>(
     run: (params: v.InferOutput<typeof numbers>, daemon: unknown, context: CallContext) => T,
-  ) => method({ summary: 'Test the server', params: numbers, result: v.unknown(), run });
+  ) => method({ rights: 'operator', summary: 'Test the server', params: numbers, result: v.unknown(), run });
   const own = {
     link: method({
       ...METHODS.link,
@@ -382,6 +383,22 @@ describe('rpcClient', () => {
       message: 'cannot purge a',
     });
     await expect(client.call('status', {})).rejects.toMatchObject({ code: 'RPC_METHOD' });
+  });
+
+  it('gives a closed port and a missing TLS their own remedies', async () => {
+    const remedyAt = (url: string) =>
+      rpcClient({ url, token: 'a' })
+        .call('status', {})
+        .catch(({ remedy }) => remedy);
+    const plain = createServer((socket) => socket.end('HTTP/1.1 400 Bad Request\r\n\r\n')).listen(
+      0,
+      '127.0.0.1',
+    );
+    await once(plain, 'listening');
+    const { port } = plain.address() as AddressInfo;
+    expect(await remedyAt(`https://127.0.0.1:${port}`)).toContain('https:// or http://');
+    plain.close();
+    expect(await remedyAt(`http://127.0.0.1:${port}`)).toContain('Check the port');
   });
 
   it('throws RPC_UNREACHABLE if no daemon is running', async () => {

@@ -749,7 +749,10 @@ export function methodsReturning(run: (name: MethodName, params: unknown) => unk
     .map((name) => {
       const { summary, params, result }: { summary: string; params: GenericSchema; result: GenericSchema } =
         METHODS[name];
-      return [name, method({ summary, params, result, run: (given) => run(name, given) })] as const;
+      return [
+        name,
+        method({ rights: METHODS[name].rights, summary, params, result, run: (given) => run(name, given) }),
+      ] as const;
     });
   return bindMethods(Object.fromEntries(methods), undefined);
 }

@@ -1,7 +1,8 @@
 import { unpack } from 'msgpackr';
+import * as v from 'valibot';
 import { describe, expect, it } from 'vitest';
 import { type Measured, measuredProblems, upcomingOf } from '../../../../node/admin/monitor/measurements.ts';
-import { MonitoredPops } from '../../../../node/admin/monitor/members.ts';
+import { MonitoredPops, savedMember } from '../../../../node/admin/monitor/members.ts';
 import type { MonitoredPopState } from '../../../../node/admin/monitor/pops.ts';
 import { clusterProblems, headlineOf } from '../../../../node/admin/monitor/problems.ts';
 import { reportedProblems } from '../../../../node/admin/monitor/reporter.ts';
@@ -292,4 +293,16 @@ it('A report has room for each kind of problem, and counts what it leaves out', 
     [],
   );
   expect(reported.slice(-3).map(({ what }) => what)).toEqual(['origin', 'disk', '92 more problems']);
+});
+
+it('dates an outage that began while this PoP was down from the last time that it saw the other', () => {
+  const id = 'sin1' as PopId;
+  const [known, nobody] = [new Set([id]), new Set<PopId>()];
+  const before = new MonitoredPops(() => undefined);
+  before.update(known, known, 1_000, 15_000);
+  const after = new MonitoredPops(() => undefined);
+  after.add(id, v.parse(savedMember, before.all.get(id)), 46_000);
+  after.update(known, nobody, 46_000, 15_000);
+  after.update(known, known, 53_000, 15_000);
+  expect(after.all.get(id)?.lastOutage).toEqual({ from: 1_000, to: 53_000, isAtMost: true });
 });
