@@ -110,6 +110,7 @@ export async function startPresage({ plan, network, directory }: Stage): Promise
     details: async () => ({
       log: daemon.log(),
       metrics: await metricsOf(pop),
+      'gain.json': JSON.stringify(await daemon.rpc('gain'), undefined, 2),
       'accuracy.json': JSON.stringify(await daemon.rpc('accuracy'), undefined, 2),
     }),
   }));
