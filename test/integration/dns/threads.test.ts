@@ -8,6 +8,7 @@ import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { ASSUMED_CAPACITY } from '../../../protocol/routing/load-meter.ts';
 import { type RoutingPop, RoutingTable } from '../../../protocol/routing/table.ts';
 import { labelOfKey16 } from '../../../protocol/sites/label.ts';
+import { freePort } from '../../support/ports.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 import { onLinux } from '../../support/system.ts';
 import { charter, heldInBoston, query, shop, zones } from '../../unit/dns/world.ts';
@@ -49,7 +50,8 @@ describe.runIf(onLinux('SO_REUSEPORT'))('DnsThreads', () => {
         },
       },
     );
-    listener = await threads.listen('127.0.0.1', 0);
+    // While both threads are dead, an outgoing connection of another test could take an ephemeral port, and keep it for a minute.
+    listener = await threads.listen('127.0.0.1', await freePort());
   });
   afterAll(() => threads.close());
 
