@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { certify, createOperator, newKey } from '../integration/p2p/network/cluster.ts';
 import { RESOURCES } from './agree-demand.ts';
 import { type Bytes, type Command, type Messages, monotonicMs, type Report } from './agree-pops.ts';
+import { quantile, rounded, sum } from './statistics.ts';
 
 /**
  * Benchmark of agreement among real PoPs on this machine, with libp2p over TLS, LevelDB with fsync, Ed25519 and 1,000
@@ -93,18 +94,18 @@ async function measure({ pops, warmUp, heights, epochMs }: Size) {
     return {
       pops,
       heights,
-      heightsPerSecond: rounded((1_000 * heights) / deciding, 100),
-      epochsPerSecond: rounded(heights / seconds, 100),
+      heightsPerSecond: rounded((1_000 * heights) / deciding, 2),
+      epochsPerSecond: rounded(heights / seconds, 2),
       p50Ms: rounded(quantile(delays, 0.5)),
       p99Ms: rounded(quantile(delays, 0.99)),
       lastMs: rounded(quantile(bySlowest, 0.5)),
       agreeBytes,
       summaryBytes,
-      ratio: rounded(agreeBytes / summaryBytes, 100),
+      ratio: rounded(agreeBytes / summaryBytes, 2),
       said: rounded(per(({ messages }) => messages.said)),
       copies: Math.round(per(({ messages }) => messages.copies)),
       cpuMsPerPopAndHeight: rounded(per(({ cpuMs }) => cpuMs)),
-      summariesHeard: rounded(heard, 1_000),
+      summariesHeard: rounded(heard, 3),
       included: rounded(included),
       rssMiB: after.rssMiB,
     };
@@ -189,10 +190,7 @@ class Cluster {
   async decide(epoch: number): Promise<{ delays: number[]; heard: number; included: number }> {
     const summaries = this.#reports('summaries', this.#children.length, HEIGHT_MS);
     this.#send({ type: 'summarise', epoch });
-    const heard = (await summaries).reduce(
-      (sum, report) => sum + (report.type === 'summaries' ? report.heard : 0),
-      0,
-    );
+    const heard = sum((await summaries).map((report) => (report.type === 'summaries' ? report.heard : 0)));
     // A prompt within half an epoch of the previous one would count for the previous height.
     await pause(this.#proposedAt + 0.55 * this.#epochMs - monotonicMs());
     // PoPs may have decided further heights without a prompt.
@@ -218,20 +216,19 @@ class Cluster {
     const counted = this.#reports('counted', this.#children.length, HEIGHT_MS);
     this.#send({ type: 'count' });
     const all = (await counted) as Extract<Report, { type: 'counted' }>[];
-    const sum = (of: (report: (typeof all)[number]) => number) =>
-      all.reduce((total, report) => total + of(report), 0);
+    const total = (of: (report: (typeof all)[number]) => number) => sum(all.map(of));
     return {
       bytes: {
-        agreeGossip: sum(({ bytes }) => bytes.agreeGossip),
-        agreeStreams: sum(({ bytes }) => bytes.agreeStreams),
-        summaryGossip: sum(({ bytes }) => bytes.summaryGossip),
+        agreeGossip: total(({ bytes }) => bytes.agreeGossip),
+        agreeStreams: total(({ bytes }) => bytes.agreeStreams),
+        summaryGossip: total(({ bytes }) => bytes.summaryGossip),
       },
       messages: {
-        said: sum(({ messages }) => messages.said),
-        copies: sum(({ messages }) => messages.copies),
+        said: total(({ messages }) => messages.said),
+        copies: total(({ messages }) => messages.copies),
       },
-      cpuMs: sum(({ cpuMs }) => cpuMs),
-      rssMiB: sum(({ rssMiB }) => rssMiB),
+      cpuMs: total(({ cpuMs }) => cpuMs),
+      rssMiB: total(({ rssMiB }) => rssMiB),
     };
   }
 
@@ -278,10 +275,3 @@ class Cluster {
 }
 
 const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, Math.max(0, ms)));
-
-function quantile(values: readonly number[], q: number): number {
-  const sorted = [...values].sort((a, b) => a - b);
-  return sorted[Math.min(sorted.length - 1, Math.ceil(q * sorted.length) - 1)] ?? 0;
-}
-
-const rounded = (value: number, per = 10): number => Math.round(value * per) / per;

@@ -5,6 +5,7 @@ import { httpPortOf, Site } from '../system/real/site.ts';
 import { Stage } from '../system/real/stage.ts';
 import type { BenchResult } from './bench.ts';
 import { say } from './processes.ts';
+import { median } from './statistics.ts';
 
 const ROUND_TRIP_MS = 100;
 
@@ -43,9 +44,6 @@ async function install(repository: AptRepository, way: Way): Promise<{ ms: numbe
     await stage.close();
   }
 }
-
-const median = (values: readonly number[]): number =>
-  values.toSorted((a, b) => a - b)[values.length >> 1] ?? 0;
 
 /** Compares a cold `apt-get install` through Presage with one directly from a distant origin. Argument: the rounds. */
 export async function run({ cases: [rounds = '5'] }: { cases: readonly string[] }): Promise<BenchResult> {

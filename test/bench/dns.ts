@@ -9,7 +9,8 @@ import type { Key16 } from '../../protocol/core/ids.ts';
 import { labelOfKey16 } from '../../protocol/sites/label.ts';
 import type { BenchResult } from './bench.ts';
 import { VerifyingClients } from './dns-clients.ts';
-import { cpuSeconds, median, residentMiB, say, spread } from './processes.ts';
+import { cpuSeconds, residentMiB, say } from './processes.ts';
+import { median, quantile, spread } from './statistics.ts';
 
 /** Number of distinct names that are queried. */
 const NAMES = 10_000;
@@ -287,6 +288,5 @@ async function pacedP99(contender: Contender, queries: string): Promise<number> 
   const latencies = [...stdout.matchAll(/^> NOERROR \S+ A (\d+\.\d+)$/gm)].map(([, seconds]) =>
     Number(seconds),
   );
-  latencies.sort((a, b) => a - b);
-  return Math.round((latencies[Math.floor(latencies.length * 0.99)] ?? Number.NaN) * 1e6) / 1000;
+  return Math.round(quantile(latencies, 0.99) * 1e6) / 1000;
 }

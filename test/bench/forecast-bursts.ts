@@ -6,9 +6,9 @@ import {
 } from '../../forecasting/signals/bursts.ts';
 import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { absent, nabCounts, nabWindows, nasaSeconds, type Sample, summed } from './forecast-data.ts';
+import { mean } from './statistics.ts';
 
 const say = (line: string) => process.stdout.write(`${line}\n`);
-const mean = (values: readonly number[]) => values.reduce((sum, value) => sum + value, 0) / values.length;
 
 const RISE = 10;
 /** Number of simulated hours for calibrating the threshold of the optimal detector. */

@@ -5,6 +5,7 @@ import { absent, m4Hourly, nabCounts, nasaHourly, type Sample, shopCounts, summe
 import { presage, row, SHIFTS, scoreM4 } from './forecast-m4.ts';
 import { modelLine, modelTable, networkBacktest } from './forecast-models.ts';
 import { countProbabilities, poissonDeviance, spreadCoverage } from './forecast-scores.ts';
+import { mean } from './statistics.ts';
 
 /** `node test/bench/forecast-tables.ts [models|network|counts|shop|bursts]…` prints tables of forecast accuracy. */
 const TABLES: Record<string, () => void> = { models, network, counts, shop, bursts };
@@ -147,8 +148,6 @@ function shop(): void {
     );
   }
 }
-
-const mean = (values: readonly number[]) => values.reduce((sum, value) => sum + value, 0) / values.length;
 
 if (import.meta.main) {
   const asked = process.argv.slice(2);

@@ -19,6 +19,7 @@ import {
   scoreM4,
 } from './forecast-m4.ts';
 import { modelLine, modelTable } from './forecast-models.ts';
+import { mean, median } from './statistics.ts';
 
 const RUNS = 3;
 /** The reference forecasts only every n-th series, because it takes about 20 ms for each. */
@@ -57,8 +58,7 @@ export async function run(options: { json: boolean }) {
   shifts.forEach((score, i) => {
     say(row(`shift ${SHIFTS[i]}`, score));
   });
-  const mean = (pick: (score: M4Score) => number) =>
-    shifts.reduce((sum, score) => sum + pick(score), 0) / shifts.length;
+  const overShifts = (pick: (score: M4Score) => number) => mean(shifts.map(pick));
   const few = samples.filter((_, i) => i % PEER_STRIDE === 0);
   const runs: number[] = [];
   const peers: number[] = [];
@@ -87,20 +87,17 @@ export async function run(options: { json: boolean }) {
     ratio: median(runs) / median(peers),
     runs,
     peerRuns: peers,
-    owa: mean(({ owa }) => owa),
+    owa: overShifts(({ owa }) => owa),
     owaByShift: shifts.map(({ owa }) => owa),
-    coverage: mean(({ coverage }) => coverage),
-    msis: mean(({ msis }) => msis),
-    msPerSeries: mean(({ msPerSeries }) => msPerSeries),
+    coverage: overShifts(({ coverage }) => coverage),
+    msis: overShifts(({ msis }) => msis),
+    msPerSeries: overShifts(({ msPerSeries }) => msPerSeries),
     models,
     sameSeries: { owa: ours.owa, peerOwa: peer.owa, msis: ours.msis, peerMsis: peer.msis },
     epoch,
     machine: cpus()[0]?.model ?? 'unknown',
   };
 }
-
-const median = (values: readonly number[]): number =>
-  [...values].sort((a, b) => a - b)[Math.floor(values.length / 2)] ?? Number.NaN;
 
 /**
  * Creates full demand histories with noisy daily cycles: five weeks by hour, a day by 10 minutes, two hours by minute.

@@ -4,6 +4,7 @@ import { type Policy, Replay } from '../../node/cli/simulation/replay.ts';
 import type { Trace } from '../../node/cli/simulation/trace.ts';
 import type { BenchOptions } from './bench.ts';
 import { type Publisher, publishingSite, readAudience } from './publisher.ts';
+import { rounded, sum } from './statistics.ts';
 
 const POPS = 5;
 const STORAGE_SHARE = 0.1;
@@ -43,7 +44,7 @@ class Everywhere extends PresagePolicy {
 /** Replays a site with four ways to treat new names. Waiting is the latency beyond the round trip to the PoP. */
 export function compare(trace: Trace) {
   const layout = ringLayout(POPS);
-  const storage = STORAGE_SHARE * trace.sizes.reduce((sum, size) => sum + size, 0);
+  const storage = STORAGE_SHARE * sum(trace.sizes);
   const play = (names: Trace, policy: Policy) => {
     const replay = new Replay(names, { ...layout, storage, bandwidth: 50 << 20 }, policy);
     const { latencyMs, wastedBytes, originBytes, hitRatio } = replay.run();
@@ -67,15 +68,14 @@ export async function run({ cases, json }: BenchOptions) {
     const publisher = SITES[site];
     if (!publisher) throw new Error(`usage: ${USAGE}`);
     const ways = compare(publishingSite(audience, publisher));
-    const rounded = (value: number) => Number(value.toFixed(2));
     return Object.entries(ways).map(([way, { waitMs, hitRatio, unusedBytes, originBytes }]) => ({
       site,
       way,
-      waitMs: rounded(waitMs),
+      waitMs: rounded(waitMs, 2),
       hitRatio,
-      waiting: rounded(waitMs / ways.nowhere.waitMs),
-      unused: rounded(unusedBytes / ways.everywhere.unusedBytes),
-      origin: rounded(originBytes / ways.nowhere.originBytes),
+      waiting: rounded(waitMs / ways.nowhere.waitMs, 2),
+      unused: rounded(unusedBytes / ways.everywhere.unusedBytes, 2),
+      origin: rounded(originBytes / ways.nowhere.originBytes, 2),
     }));
   });
   if (!json) console.table(rows);

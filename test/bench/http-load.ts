@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { pinned, type Served } from './http-servers.ts';
 import { cpuSeconds, residentMiB } from './processes.ts';
+import { quantile } from './statistics.ts';
 
 const SECONDS = 2;
 /** Number of wrk connections, each with one request in flight. */
@@ -91,8 +92,8 @@ export async function p99At(
   ]);
   const lines = (await readFile(log, 'utf8')).trimEnd().split('\n');
   await rm(log);
-  const microseconds = Float64Array.from(lines, (line) => Number(line.split('\t')[2])).sort();
-  return microseconds[Math.floor(0.99 * lines.length)]! / 1_000;
+  const microseconds = lines.map((line) => Number(line.split('\t')[2]));
+  return quantile(microseconds, 0.99) / 1_000;
 }
 
 /** Opens a TLS connection for each request. */

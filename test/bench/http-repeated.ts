@@ -12,7 +12,8 @@ import {
   startVarnish,
   stop,
 } from './http-servers.ts';
-import { median, say, spread } from './processes.ts';
+import { say } from './processes.ts';
+import { median, spread } from './statistics.ts';
 import { measureScaling } from './threads/scaling.ts';
 
 /** Number of runs per server and case. Servers alternate, so that other load affects all of them alike. */

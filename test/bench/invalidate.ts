@@ -2,6 +2,7 @@ import { withDirectory } from '../integration/purge/invalidation/pop.ts';
 import { absent, dataPath } from './forecast-data.ts';
 import { Cluster } from './invalidate-cluster.ts';
 import type { Purged } from './invalidate-pops.ts';
+import { quantile, rounded } from './statistics.ts';
 import { spreadPurges } from './wide-area/purges.ts';
 import { ROUND_TRIPS, readRoundTrips } from './wide-area/round-trips.ts';
 
@@ -76,7 +77,7 @@ function simulate() {
     purges,
     p99Ms: rounded(p99),
     oneWayMs: rounded(slowestPathMs),
-    ratio: rounded(p99 / slowestPathMs, 100),
+    ratio: rounded(p99 / slowestPathMs, 2),
     medianMs: rounded(quantile(inForce, 0.5)),
     acknowledgedMs: rounded(quantile(acknowledged, 0.99)),
     runs: [rounded(p99)],
@@ -104,7 +105,7 @@ async function measure(size: Size) {
         pops: size.pops,
         p99Ms: rounded(p99),
         oneWayMs: rounded(oneWayMs),
-        ratio: rounded(p99 / oneWayMs, 100),
+        ratio: rounded(p99 / oneWayMs, 2),
         medianMs: rounded(quantile(medians, 0.5)),
         acknowledgedMs: rounded(quantile(acknowledged, 0.5)),
         purges: size.runs * size.purges,
@@ -139,10 +140,3 @@ async function round(
     acknowledged: purged.map(({ began, acknowledged }) => acknowledged - began),
   };
 }
-
-function quantile(values: readonly number[], q: number): number {
-  const sorted = [...values].sort((a, b) => a - b);
-  return sorted[Math.min(sorted.length - 1, Math.ceil(q * sorted.length) - 1)] ?? 0;
-}
-
-const rounded = (value: number, per = 10): number => Math.round(value * per) / per;

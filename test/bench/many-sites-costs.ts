@@ -5,6 +5,7 @@ import { type Daemon, scratch } from '../e2e/daemon.ts';
 import { FileOrigin } from '../support/file-origin.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 import { runSeconds } from './processes.ts';
+import { sum } from './statistics.ts';
 
 const POPS = 3;
 const REGIONS = 30;
@@ -85,8 +86,7 @@ async function start(
 }
 
 async function msPerPop(pops: readonly Daemon[], work: () => Promise<unknown>): Promise<number> {
-  const seconds = async () =>
-    (await Promise.all(pops.map(({ process }) => runSeconds(process.pid)))).reduce((sum, one) => sum + one);
+  const seconds = async () => sum(await Promise.all(pops.map(({ process }) => runSeconds(process.pid))));
   const before = await seconds();
   await work();
   return (1_000 * ((await seconds()) - before)) / pops.length;

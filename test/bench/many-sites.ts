@@ -5,6 +5,7 @@ import { http, scratch } from '../e2e/daemon.ts';
 import { FileOrigin } from '../support/file-origin.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 import { measureCosts } from './many-sites-costs.ts';
+import { median, quantile } from './statistics.ts';
 
 export const USAGE = `npm run bench -- many-sites [idle|bulk|traffic] [--pops N] [--sites N] [--against DIR] [--json]
 Purges a surrogate key in all sites of three real daemons, and measures the median and the longest wait of other work meanwhile.
@@ -63,8 +64,7 @@ export async function run(options: BenchOptions): Promise<BenchResult> {
       const waits = Object.values(others).map(async (other) => {
         const times: number[] = [];
         for (; !isOver; await sleep(PAUSE_MS)) times.push(await timed(other));
-        times.sort((a, b) => a - b);
-        return [times[times.length >> 1] ?? 0, times.at(-1) ?? 0];
+        return [median(times), quantile(times, 1)];
       });
       return [[await took], ...(await Promise.all(waits))];
     };

@@ -13,6 +13,7 @@ import {
   serveSite,
   startLive,
 } from './prefetch-site.ts';
+import { mean, median, sum } from './statistics.ts';
 
 const POPS = 5;
 /** Round trip between a client and its PoP, ms. */
@@ -41,7 +42,6 @@ interface First {
 type Get = (kind: Kind, path: string) => Promise<string>;
 
 const temporary = () => scratch((remove) => process.on('exit', remove));
-const sum = (values: readonly number[]) => values.reduce((total, value) => total + value, 0);
 const urisOf = (playlist: string): string[] => playlist.match(/^[^#\n].*/gm) ?? [];
 
 function clientOf(pop: Daemon, firsts: First[]): Get {
@@ -129,8 +129,8 @@ async function runClients(get: Get, pop: number): Promise<void> {
 /** Prints a row, and returns the percentage of requests that found the response stored. */
 function printRow(name: string, firsts: readonly First[]): number {
   const count = (pattern: RegExp) => firsts.filter(({ status }) => pattern.test(status)).length;
-  const meanMs = Math.round(sum(firsts.map(({ ms }) => ms)) / firsts.length);
-  const medianMs = Math.round(firsts.map(({ ms }) => ms).sort((a, b) => a - b)[firsts.length >> 1] ?? 0);
+  const meanMs = Math.round(mean(firsts.map(({ ms }) => ms)));
+  const medianMs = Math.round(median(firsts.map(({ ms }) => ms)));
   process.stderr.write(
     `  ${name}: ${firsts.length} first requests, ${count(/; hit/)} stored, ${count(/collapsed/)} arriving, wait ${medianMs} ms (median), ${meanMs} ms (mean)\n`,
   );

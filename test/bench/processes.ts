@@ -71,13 +71,8 @@ async function family(pid: number | undefined): Promise<number[]> {
   return members;
 }
 
-export const median = (values: readonly number[]): number =>
-  [...values].sort((a, b) => a - b)[values.length >> 1] ?? Number.NaN;
-
-export const spread = (values: readonly number[]): [low: number, high: number] => [
-  Math.min(...values),
-  Math.max(...values),
-];
+// The race imports these from here.
+export { median, spread } from './statistics.ts';
 
 /** Prints a progress line to stderr. */
 export const say = (line: string): void => void process.stderr.write(`${line}\n`);

@@ -7,7 +7,7 @@ import { startCluster } from '../e2e/cluster.ts';
 import { type Daemon, http, scratch } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';
 import type { BenchResult } from './bench.ts';
-import { median } from './processes.ts';
+import { median } from './statistics.ts';
 
 const REQUESTS = Number(process.env.BENCH_REQUESTS ?? 2_000);
 const HOST = 'files.example';

@@ -5,7 +5,7 @@ import { http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { FileOrigin } from '../support/file-origin.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 import { byWrk } from './http-load.ts';
-import { median } from './processes.ts';
+import { median } from './statistics.ts';
 
 export const USAGE = `npm run bench -- redirects [--runs N] [--json]
 Measures the processor time of a hit in two real daemons, with 10 and with 10,000 redirects. Needs wrk.`;

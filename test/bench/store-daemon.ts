@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { type Daemon, http, startDaemon, until } from '../e2e/daemon.ts';
 import { byWrk } from './http-load.ts';
-import { median } from './processes.ts';
+import { median } from './statistics.ts';
 
 export const HOST = 'files.example';
 /** Number of responses that share a surrogate key and a prefix. */

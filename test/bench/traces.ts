@@ -4,6 +4,7 @@ import { referrerOf } from '../../node/cli/simulation/parts.ts';
 import type { ReplayOptions } from '../../node/cli/simulation/replay.ts';
 import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../../node/cli/simulation/trace.ts';
 import { readLogFile } from '../../node/ingest/logs/log-reader.ts';
+import { sum } from './statistics.ts';
 
 export const POPS = 5;
 
@@ -30,6 +31,6 @@ export async function readLog(
 /** Gives each PoP storage for `share` of the unique bytes of the trace. */
 export const optionsOf = (trace: Trace, share: number, layout = ringLayout(POPS)): ReplayOptions => ({
   ...layout,
-  storage: share * trace.sizes.reduce((sum, size) => sum + size, 0),
+  storage: share * sum(trace.sizes),
   bandwidth: 50 << 20,
 });

@@ -10,6 +10,7 @@ import { table } from '../../node/platform/terminal.ts';
 import { hash32 } from '../../protocol/core/math/rendezvous.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 import { FLEETING_LOADS, spread } from './fleeting-loads.ts';
+import { mean } from './statistics.ts';
 import { optionsOf, POPS, readLog } from './traces.ts';
 import { youngForecasts } from './young.ts';
 
@@ -141,7 +142,6 @@ export async function run({ json, cases }: BenchOptions): Promise<BenchResult> {
     if (!json) process.stdout.write(`${name}\n${table(Object.keys(found[0] ?? {}), cells)}\n\n`);
   }
   const first = rows.filter((row) => row.case === rows[0]?.case && (row.storage ?? 0.1) === 0.1);
-  const mean = (values: readonly number[]) => values.reduce((sum, value) => sum + value, 0) / values.length;
   const runs = first.map(({ ours, peer }) => ours / peer);
   return {
     name: 'utility',

@@ -6,6 +6,7 @@ import { serveIsolated } from '../race/isolation.ts';
 import { playlistAt } from '../race/loads/events.ts';
 import { bodyOf, clientAddress } from '../race/loads/load.ts';
 import { addressOf } from '../race/network/ports.ts';
+import { mean } from '../statistics.ts';
 import { HOST, type Lab, NEAR, openLab } from './lab.ts';
 
 export interface CrowdTask {
@@ -66,7 +67,7 @@ async function meanReaderMs(lab: Lab, forMs: number): Promise<number> {
       return performance.now() - askedAt;
     }),
   );
-  return Math.round(waits.reduce((sum, wait) => sum + wait) / waits.length);
+  return Math.round(mean(waits));
 }
 
 async function play({ overflow, nearMbit, farMbit }: CrowdTask): Promise<CrowdOutcome> {

@@ -2,12 +2,12 @@ import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { BenchResult } from '../bench.ts';
-import { median, say, spread } from '../processes.ts';
+import { say } from '../processes.ts';
+import { median, rounded, spread } from '../statistics.ts';
 import type { Effort } from './attacker.ts';
 import { ATTACKS, type Attack } from './attacks.ts';
 import type { OriginWork } from './origin.ts';
 import { Stage } from './stage.ts';
-import { rounded } from './visitors.ts';
 
 /**
  * Measures ordinary clients of a real daemon in rounds, each without and then with an attack. Ratios are medians of the
@@ -116,11 +116,11 @@ async function round(stage: Stage, name: string, attackMs: number) {
   return {
     attackMs,
     sent,
-    pace: rounded(pace),
+    pace: rounded(pace, 2),
     quiet,
     attacked,
-    rateRatio: rounded(attacked.rate / quiet.rate),
-    p99Ratio: rounded(attacked.p99Ms / quiet.p99Ms),
+    rateRatio: rounded(attacked.rate / quiet.rate, 2),
+    p99Ratio: rounded(attacked.p99Ms / quiet.p99Ms, 2),
   };
 }
 

@@ -5,8 +5,9 @@ import { join } from 'node:path';
 import { type Daemon, scratch, startDaemon } from '../../e2e/daemon.ts';
 import { ONE } from '../../integration/http/certificates.ts';
 import { cpuSeconds } from '../processes.ts';
+import { rounded } from '../statistics.ts';
 import { HOST } from './attacker.ts';
-import { rounded, Visitors } from './visitors.ts';
+import { Visitors } from './visitors.ts';
 
 const statusOf = (pid: number | undefined, field: string): string =>
   new RegExp(`^${field}:\\s+(\\S+)`, 'm').exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1] ?? '';
@@ -55,7 +56,7 @@ export class Stage {
     const { pid } = this.#daemon.process;
     const before = await cpuSeconds(pid);
     const experience = await this.#visitors.visit(ms);
-    return { ...experience, cores: rounded((1000 * ((await cpuSeconds(pid)) - before)) / ms) };
+    return { ...experience, cores: rounded((1000 * ((await cpuSeconds(pid)) - before)) / ms, 2) };
   }
 
   /** Returns the highest resident memory since the last call, as the kernel has recorded it. */

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'undici';
+import { quantile, rounded } from '../statistics.ts';
 import { HOST } from './attacker.ts';
 import { PAGE } from './origin.ts';
 
@@ -18,9 +19,9 @@ export interface Experience {
   readonly failed: number;
 }
 
-export const rounded = (value: number): number => Math.round(100 * value) / 100;
-const quantile = (ms: readonly number[], share: number): number =>
-  rounded(Float64Array.from(ms).sort()[Math.ceil(share * ms.length) - 1] ?? TIMEOUT_MS);
+/** Returns a quantile of the waits. If no request was completed, it returns the timeout. */
+const waitMs = (waits: readonly number[], share: number): number =>
+  waits.length > 0 ? rounded(quantile(waits, share), 2) : TIMEOUT_MS;
 
 /** Ordinary clients in four networks. Each requests 10 KB, pauses for 2 ms, and repeats. One request in 20 is a miss. */
 export class Visitors {
@@ -67,9 +68,9 @@ export class Visitors {
     const rate = Math.round((1000 * (all.length - failed)) / durationMs);
     return {
       rate,
-      p99Ms: quantile(all, 0.99),
-      hitP99Ms: quantile(hits, 0.99),
-      slowestMs: quantile(all, 1),
+      p99Ms: waitMs(all, 0.99),
+      hitP99Ms: waitMs(hits, 0.99),
+      slowestMs: waitMs(all, 1),
       failed,
     };
   }

@@ -3,6 +3,7 @@ import { table } from '../../../node/platform/terminal.ts';
 import type { BenchOptions, BenchResult } from '../bench.ts';
 import { canRace, runIsolated } from '../race/isolation.ts';
 import { WORLDS } from '../race/worlds.ts';
+import { sum } from '../statistics.ts';
 import { type Errand, type Row, SCENARIOS, type ScenarioName } from './errand.ts';
 
 export const USAGE = `npm run bench -- indexes [SCENARIO…] [--world NAME]
@@ -35,9 +36,7 @@ export async function run({ cases, flags, json }: BenchOptions): Promise<BenchRe
   /** The first client of each scenario. */
   const firstMs = (wanted: Row['way']) =>
     scenarios.map((name) => rows.find(({ scenario, way }) => scenario === name && way === wanted)?.ms ?? 0);
-  const [ours, peer] = [firstMs('with'), firstMs('without')].map((times) =>
-    times.reduce((sum, ms) => sum + ms, 0),
-  );
+  const [ours, peer] = [firstMs('with'), firstMs('without')].map(sum);
   return {
     name: 'first clients, with and without indexes',
     unit: 'ms',

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { say } from '../processes.ts';
+import { median, quantile, rounded } from '../statistics.ts';
 import { type Origin, pathOf, pathsOfTag, send, tagOf } from './site.ts';
 
 /** Shares of the requests that are for new files, and for some large ones. */
@@ -38,9 +39,6 @@ async function repeat(
   }
   await Promise.all(running);
 }
-
-const percentile = (values: number[], share: number): number =>
-  Number(values.sort((a, b) => a - b)[Math.floor(share * values.length)]?.toFixed(1));
 
 /** Requests files by Zipf's law, and purges files that were just served, by URL and by surrogate key in turn. */
 export async function play(
@@ -84,13 +82,13 @@ export async function play(
     await get(urls[0]!, path).catch(failed);
   });
   await Promise.all([...clients, purging]);
-  const share = (count: number) => Number((count / all.length).toFixed(3));
+  const share = (count: number) => rounded(count / all.length, 3);
   return {
     hitRatio: share(hits.length),
     toOrigin: share(origin.requests - before - purges * seconds),
-    p99Ms: percentile(all, 0.99),
-    hitP50Ms: percentile(hits, 0.5),
-    hitP99Ms: percentile(hits, 0.99),
+    p99Ms: rounded(quantile(all, 0.99)),
+    hitP50Ms: rounded(median(hits)),
+    hitP99Ms: rounded(quantile(hits, 0.99)),
     ...counts,
   };
 }

@@ -1,5 +1,6 @@
 import type { Daemon } from '../../e2e/daemon.ts';
-import { cpuSeconds, mainThreadSeconds, median, residentMiB, say } from '../processes.ts';
+import { cpuSeconds, mainThreadSeconds, residentMiB, say } from '../processes.ts';
+import { median } from '../statistics.ts';
 import { BYTES, execute, HTTP1, HTTP2, load, onStage } from './stage.ts';
 
 const ROUNDS = Number(process.env.HTTP_ROUNDS ?? 5);

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CORES, type Served, startNginx, startPresage, stop } from '../http-servers.ts';
-import { cpuSeconds, mainThreadSeconds, median, pin, residentMiB, say } from '../processes.ts';
+import { cpuSeconds, mainThreadSeconds, pin, residentMiB, say } from '../processes.ts';
+import { median } from '../statistics.ts';
 import { Clients } from './clients.ts';
 import { Origin } from './origin.ts';
 import { withPeer } from './peer.ts';

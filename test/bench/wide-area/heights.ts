@@ -18,6 +18,7 @@ import { decodeOnce, popOf, SimulatedPop } from '../../sim/consensus/pop.ts';
 import { Witness } from '../../sim/consensus/witness.ts';
 import { ConsensusWorld } from '../../sim/world/consensus-world.ts';
 import { summaryOf, viewOf } from '../agree-demand.ts';
+import { quantile } from '../statistics.ts';
 import { linksOf, meanSize, meshOf } from './overlay.ts';
 import { placePops, type RoundTrips } from './round-trips.ts';
 import { SharedForecasts } from './shared-forecasts.ts';
@@ -272,9 +273,4 @@ export function decideHeights(options: HeightsOptions): Heights {
     links: meanSize(links),
     meshDegree: meanSize(mesh),
   };
-}
-
-export function quantile(values: readonly number[], q: number): number {
-  const sorted = [...values].sort((a, b) => a - b);
-  return sorted[Math.min(sorted.length - 1, Math.ceil(q * sorted.length) - 1)] ?? 0;
 }

@@ -1,6 +1,7 @@
 import { Topology } from '../../../protocol/cluster/membership/topology.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import type { Random } from '../../../protocol/core/ports/random.ts';
+import { mean } from '../statistics.ts';
 
 /** Target, minimum and maximum degree of a mesh: the defaults of gossipsub. */
 const MESH = 6;
@@ -66,5 +67,4 @@ export function meshOf(links: readonly ReadonlySet<number>[], random: Random): S
   return mesh;
 }
 
-export const meanSize = (sets: readonly ReadonlySet<number>[]): number =>
-  sets.reduce((sum, { size }) => sum + size, 0) / sets.length;
+export const meanSize = (sets: readonly ReadonlySet<number>[]): number => mean(sets.map(({ size }) => size));
