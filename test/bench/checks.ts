@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { Crowd } from '../integration/http/checks/crowd.ts';
 import { HEALTHY, MISTAKES, play } from '../integration/http/checks/sites.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
+import { dataFile } from './data-sets.ts';
 
 const LOGS: Readonly<Record<string, string>> = {
   blog: 'apache-combined-2015-05.log',
@@ -23,7 +23,7 @@ const percent = (share: number): string => `${(100 * share).toFixed(2)} %`;
 
 /** Returns the successful requests of a log, in the order of their times. */
 function readLog(name: string): { host: string; url: string; at: number }[] {
-  const bytes = readFileSync(join(process.env.PRESAGE_DATA ?? '.', name));
+  const bytes = readFileSync(dataFile(name));
   const lines = String(name.endsWith('.gz') ? gunzipSync(bytes) : bytes)
     .trim()
     .split('\n');

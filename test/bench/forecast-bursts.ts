@@ -5,7 +5,8 @@ import {
   MINUTE_BURSTS,
 } from '../../forecasting/signals/bursts.ts';
 import { seededRandom } from '../../protocol/core/ports/random.ts';
-import { absent, nabCounts, nabWindows, nasaSeconds, type Sample, summed } from './forecast-data.ts';
+import { absent } from './data-sets.ts';
+import { nabCounts, nabWindows, nasaSeconds, type Sample, summed } from './forecast-data.ts';
 import { mean } from './statistics.ts';
 
 const say = (line: string) => process.stdout.write(`${line}\n`);

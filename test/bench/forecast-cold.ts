@@ -5,7 +5,7 @@ import { readLogFile } from '../../node/ingest/logs/log-reader.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../protocol/core/ids.ts';
 import { History } from '../../protocol/demand/history.ts';
 import { groupOfKey, kindOfPath, type Summary, type SummaryResource } from '../../protocol/demand/summary.ts';
-import { absent, dataPath } from './forecast-data.ts';
+import { absent, dataPath } from './data-sets.ts';
 
 const WINDOW_MS = 60_000;
 const HORIZON_MS = 7_200_000;

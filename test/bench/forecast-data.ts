@@ -1,6 +1,7 @@
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { gunzipSync } from 'node:zlib';
+import { dataPath } from './data-sets.ts';
 
 /** A series and its candidate season lengths. */
 export interface Sample {
@@ -9,16 +10,8 @@ export interface Sample {
   readonly seasons: readonly number[];
 }
 
-/** Finds a data set in `PRESAGE_DATA`, by default `../shared/data`. Returns undefined if it is missing. */
-export function dataPath(name: string): string | undefined {
-  const folder = process.env.PRESAGE_DATA ?? resolve(import.meta.dirname, '../../../shared/data');
-  const path = resolve(folder, name);
-  return existsSync(path) ? path : undefined;
-}
-
-/** Returns the message for a missing data set. */
-export const absent = (name: string): string =>
-  `${name} not found: set PRESAGE_DATA to the folder that contains it`;
+// The race imports these from here.
+export { absent, dataPath } from './data-sets.ts';
 
 const rows = (path: string): string[] => readFileSync(path, 'utf8').trim().split('\n').slice(1);
 

@@ -1,7 +1,8 @@
 import { exponentialSmoothing } from '../../forecasting/models/exponential-smoothing.ts';
 import { predictSeries } from '../../forecasting/series/prediction.ts';
+import { absent } from './data-sets.ts';
 import { bursts } from './forecast-bursts.ts';
-import { absent, m4Hourly, nabCounts, nasaHourly, type Sample, shopCounts, summed } from './forecast-data.ts';
+import { m4Hourly, nabCounts, nasaHourly, type Sample, shopCounts, summed } from './forecast-data.ts';
 import { presage, row, SHIFTS, scoreM4 } from './forecast-m4.ts';
 import { modelLine, modelTable, networkBacktest } from './forecast-models.ts';
 import { countProbabilities, poissonDeviance, spreadCoverage } from './forecast-scores.ts';

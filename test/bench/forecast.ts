@@ -7,7 +7,8 @@ import { forecastDemand } from '../../forecasting/demand/forecast.ts';
 import type { DemandHistory } from '../../forecasting/demand/history.ts';
 import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { RING_BYTES } from '../../protocol/demand/rings.ts';
-import { absent, m4Hourly } from './forecast-data.ts';
+import { absent } from './data-sets.ts';
+import { m4Hourly } from './forecast-data.ts';
 import {
   type Forecaster,
   HORIZON,

@@ -1,5 +1,5 @@
 import { withDirectory } from '../integration/purge/invalidation/pop.ts';
-import { absent, dataPath } from './forecast-data.ts';
+import { absent, dataPath } from './data-sets.ts';
 import { Cluster } from './invalidate-cluster.ts';
 import type { Purged } from './invalidate-pops.ts';
 import { quantile, rounded } from './statistics.ts';

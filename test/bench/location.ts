@@ -1,4 +1,3 @@
-import { strict as assert } from 'node:assert';
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent, request } from 'undici';
@@ -8,7 +7,6 @@ import { startCluster } from '../e2e/cluster.ts';
 import { scratch, startDaemon } from '../e2e/daemon.ts';
 import { FileOrigin, MIB } from '../support/file-origin.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
-import { absent, dataPath } from './forecast-data.ts';
 import { readLog } from './traces.ts';
 
 const NASA = 'nasa-http-1995-08-01.tsv';
@@ -88,9 +86,7 @@ async function loadOf(log: string | undefined, limit: number): Promise<Load> {
         .sort((a, b) => a.client - b.client);
     return { sizes, requests: [1, 2, 3].flatMap(round) };
   }
-  const path = log ?? dataPath(NASA);
-  assert(path, absent(NASA));
-  const trace = await readLog(path);
+  const trace = await readLog(log ?? NASA);
   const requests = Array.from({ length: Math.min(limit, trace.requests) }, (_, at) => ({
     file: trace.resource[at] ?? 0,
     client: trace.client[at] ?? 0,

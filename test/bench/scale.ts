@@ -1,4 +1,4 @@
-import { absent, dataPath } from './forecast-data.ts';
+import { dataFile } from './data-sets.ts';
 import { decideHeights, type Heights } from './wide-area/heights.ts';
 import { ROUND_TRIPS, readRoundTrips } from './wide-area/round-trips.ts';
 
@@ -23,9 +23,7 @@ const ONLY = process.env.SCALE_POPS?.split(',').map(Number);
 const SERVICE = { firstMs: 0.4, copyMs: 0.1 };
 
 export async function run({ json }: { json: boolean }) {
-  const path = dataPath(ROUND_TRIPS);
-  if (path === undefined) throw new Error(absent(ROUND_TRIPS));
-  const trips = readRoundTrips(path);
+  const trips = readRoundTrips(dataFile(ROUND_TRIPS));
   const rows: Heights[] = [];
   for (const { pops, heights } of SIZES.filter((size) => ONLY?.includes(size.pops) ?? true)) {
     for (const committees of [true, false]) {

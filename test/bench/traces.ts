@@ -1,15 +1,12 @@
-import { resolve } from 'node:path';
 import { ringLayout } from '../../node/cli/simulation/layout.ts';
 import { referrerOf } from '../../node/cli/simulation/parts.ts';
 import type { ReplayOptions } from '../../node/cli/simulation/replay.ts';
 import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../../node/cli/simulation/trace.ts';
 import { readLogFile } from '../../node/ingest/logs/log-reader.ts';
+import { dataFile } from './data-sets.ts';
 import { sum } from './statistics.ts';
 
 export const POPS = 5;
-
-export const dataFile = (name: string): string =>
-  resolve(process.env.PRESAGE_DATA ?? resolve(import.meta.dirname, '../../../shared/data'), name);
 
 /** Reads a real access log from the folder `PRESAGE_DATA`, and assigns its clients to the PoPs. */
 export async function readLog(

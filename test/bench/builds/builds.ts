@@ -1,7 +1,7 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { BenchOptions, BenchResult } from '../bench.ts';
-import { absent, dataPath } from '../forecast-data.ts';
+import { absent, dataPath } from '../data-sets.ts';
 import { canRace, runIsolated } from '../race/isolation.ts';
 import { WORLDS } from '../race/worlds.ts';
 import { readJobs } from './jobs.ts';

@@ -4,7 +4,7 @@ import { readLogFile } from '../../../node/ingest/logs/log-reader.ts';
 import { COUNTRY_POSITIONS } from '../../../protocol/cluster/charter/countries.ts';
 import { Geography } from '../../../protocol/cluster/charter/geography.ts';
 import type { RegionId } from '../../../protocol/core/ids.ts';
-import { dataFile } from '../traces.ts';
+import { dataFile } from '../data-sets.ts';
 import type { Row } from './cases.ts';
 
 const CLUSTERS = ['DE US SG', 'DE US SG BR AU JP IN ZA GB'];
