@@ -8,6 +8,7 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { ONE } from '../integration/http/certificates.ts';
 import { freePort } from '../support/ports.ts';
+import { nginxConfig } from './race/contenders/nginx.ts';
 
 /** Size of the memory cache of Presage and Varnish if one request is repeated, MiB. */
 export const MEMORY_MB = 256;
@@ -88,28 +89,15 @@ export async function startNginx(
   const file = join(directory, 'nginx.conf');
   await writeFile(
     file,
-    `daemon off;
-${process.getuid?.() === 0 ? 'user root;' : ''}
-worker_processes 1;
-worker_rlimit_nofile 16384;
-pid ${directory}/nginx.pid;
-events { worker_connections 2048; }
-http {
-  access_log off;
-  keepalive_requests 1000000000;
-  sendfile on;
+    `worker_rlimit_nofile 16384;${nginxConfig(`
   tcp_nopush on;
-  client_body_temp_path ${directory}/body;
-  proxy_temp_path ${directory}/proxy;
-  fastcgi_temp_path ${directory}/fastcgi;
-  uwsgi_temp_path ${directory}/uwsgi;
-  scgi_temp_path ${directory}/scgi;
   proxy_cache_path ${directory}/cache levels=1:2 keys_zone=bench:64m max_size=10g inactive=1d use_temp_path=off;
   open_file_cache max=10000;
   upstream origin { server ${new URL(origin).host}; keepalive 128; keepalive_requests 1000000000; }
   server {
     listen 127.0.0.1:${port};
     listen 127.0.0.1:${securePort} ssl http2;
+    keepalive_requests 1000000000;
     ssl_protocols TLSv1.2 TLSv1.3;
     ssl_certificate ${certificate};
     ssl_certificate_key ${key};
@@ -125,9 +113,7 @@ http {
       # Otherwise, uncacheable requests would wait for the lock.
       proxy_cache_bypass $args;
     }
-  }
-}
-`,
+  }`)}`,
   );
   const child = start([nginx, '-c', file, '-p', directory, '-e', join(directory, 'nginx.log')]);
   const url = (scheme: string, at: number) => `${scheme}://127.0.0.1:${at}`;

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { until } from '../../e2e/daemon.ts';
 import { freePort } from '../../support/ports.ts';
 import { stop } from '../http-servers.ts';
+import { nginxConfig } from '../race/contenders/nginx.ts';
 import { fillNginx, nginxFileOf } from './prefill.ts';
 import { pathOf, pathsOfTag, send, startOrigin, stockOf } from './site.ts';
 import type { Caches } from './traffic.ts';
@@ -12,21 +13,15 @@ const BLOCK_BYTES = 4_096;
 /** Keys in a MiB of nginx's shared memory, with some room. */
 const KEYS_PER_MIB = 6_000;
 
-const configOf = (directory: string, port: number, origin: string, files: number) => `daemon off;
-${process.getuid?.() === 0 ? 'user root;' : ''}
-pid nginx.pid;
-error_log nginx.log notice;
-events { worker_connections 1000; }
-http {
-  access_log off;
-  sendfile on;
-  keepalive_requests 1000000000;
-  ${['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path temp;`).join(' ')}
+/** The log has notices, because one of them tells that the cache is loaded. */
+const configOf = (directory: string, port: number, origin: string, files: number) =>
+  `error_log nginx.log notice;${nginxConfig(`
   proxy_cache_path ${directory}/cache levels=2 keys_zone=bench:${Math.ceil(files / KEYS_PER_MIB)}m max_size=${files * BLOCK_BYTES}
     inactive=1d use_temp_path=off loader_files=100000 loader_threshold=1s loader_sleep=1ms;
   upstream origin { server ${new URL(origin).host}; keepalive 128; keepalive_requests 1000000000; }
   server {
     listen 127.0.0.1:${port};
+    keepalive_requests 1000000000;
     location / {
       proxy_pass http://origin;
       proxy_http_version 1.1;
@@ -35,9 +30,7 @@ http {
       proxy_cache_key $request_uri;
       add_header Cache-Status "nginx; $upstream_cache_status";
     }
-  }
-}
-`;
+  }`)}`;
 
 /** Starts nginx on a full cache with the files of the first PoP. A second one would only repeat it, since they share nothing. */
 export async function startNginx(directory: string, files: number) {
