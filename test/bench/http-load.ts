@@ -99,7 +99,7 @@ export async function p99At(
 /** Opens a TLS connection for each request. */
 export function byConnector(server: Served, path: string, kind: 'full' | 'resumed'): Promise<Loaded> {
   return loaded(server, async () => {
-    const program = join(import.meta.dirname, 'http-connector.ts');
+    const program = join(import.meta.dirname, 'http/connector.ts');
     const requests = Number(
       await run([process.execPath, program, `${server.url}${path}`, `${SECONDS}`, kind]),
     );

@@ -54,11 +54,11 @@ async function printing(name: string, args: readonly string[], core: 0 | 1 = 0):
   return { process: child, url: `http://127.0.0.1:${await firstLine(child)}` };
 }
 
-export const startOrigin = () => printing('./http-origin.ts', [], 1);
+export const startOrigin = () => printing('./http/origin.ts', [], 1);
 /** Starts the edge without the rest of the daemon. */
-export const startEdge = (origin: string) => printing('./http-edge.ts', [origin]);
+export const startEdge = (origin: string) => printing('./http/edge.ts', [origin]);
 /** Starts Node's own HTTP server with one body in memory. */
-export const startBare = (bytes: number) => printing('./http-bare.ts', [String(bytes)]);
+export const startBare = (bytes: number) => printing('./http/bare.ts', [String(bytes)]);
 
 /** Starts the daemon as an operator would. `name` is that of its data directory, and `isSecure` enables TLS and HTTP/2. */
 export async function startPresage(

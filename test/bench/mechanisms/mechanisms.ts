@@ -4,8 +4,8 @@ import { type Policy, Replay, type ReplayOptions } from '../../../node/cli/simul
 import type { Trace } from '../../../node/cli/simulation/trace.ts';
 import type { BenchOptions, BenchResult } from '../bench.ts';
 import { absent } from '../data-sets.ts';
+import { networkBacktest } from '../forecast/models.ts';
 import { m4Hourly } from '../forecast-data.ts';
-import { networkBacktest } from '../forecast-models.ts';
 import { SITES } from '../foresight.ts';
 import { publishingSite, readAudience } from '../publisher.ts';
 import { longTail, movingCrowd } from '../race/loads/generated.ts';

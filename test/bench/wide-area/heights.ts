@@ -17,7 +17,7 @@ import { genesisOf, TRUST } from '../../sim/consensus/operator.ts';
 import { decodeOnce, popOf, SimulatedPop } from '../../sim/consensus/pop.ts';
 import { Witness } from '../../sim/consensus/witness.ts';
 import { ConsensusWorld } from '../../sim/world/consensus-world.ts';
-import { summaryOf, viewOf } from '../agree-demand.ts';
+import { summaryOf, viewOf } from '../agree/demand.ts';
 import { quantile } from '../statistics.ts';
 import { linksOf, meanSize, meshOf } from './overlay.ts';
 import { placePops, type RoundTrips } from './round-trips.ts';
