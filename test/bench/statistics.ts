@@ -1,6 +1,10 @@
 /** The statistics of the benchmarks. Without values, a mean, median or quantile is NaN. */
 
-export const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
+export function sum(values: Iterable<number>): number {
+  let total = 0;
+  for (const value of values) total += value;
+  return total;
+}
 
 export const mean = (values: readonly number[]): number => sum(values) / values.length;
 
