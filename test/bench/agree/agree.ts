@@ -28,8 +28,13 @@ const CLUSTERS = [
 /** Maximum number of PoPs per process. With more, garbage collection dominates. */
 const POPS_PER_PROCESS = 15;
 const PROCESSES_MIN = 2;
-/** `AGREE_POPS=5,15` measures only those cluster sizes. */
-const ONLY = process.env.AGREE_POPS?.split(',').map(Number);
+/**
+ * The default sizes are those that two cores can carry. Connections and copies of summaries grow with the square of the
+ * size, while the timeouts of pings and streams stay the same. The benchmark also waits until all connections are open at
+ * once, which are 1,770 for 60 PoPs.
+ */
+const DEFAULT_POPS = '5,15';
+const SIZES = CLUSTERS.map(({ pops }) => pops).join(', ');
 /** Timeouts for one height, and for all PoPs to connect. */
 const HEIGHT_MS = 300_000;
 const MESH_MS = 600_000;
@@ -43,9 +48,21 @@ interface Size {
   readonly epochMs: number;
 }
 
+export const USAGE = `[AGREE_POPS=${DEFAULT_POPS}] npm run bench -- agree [--json]
+AGREE_POPS chooses among clusters of ${SIZES} PoPs. The default suits two cores; larger clusters need more.`;
+
+function chosenClusters(): Size[] {
+  const chosen = process.env.AGREE_POPS ?? DEFAULT_POPS;
+  return chosen.split(',').map((count) => {
+    const size = CLUSTERS.find(({ pops }) => pops === Number(count));
+    if (!size) throw new Error(`AGREE_POPS=${chosen}: choose from ${SIZES}`);
+    return size;
+  });
+}
+
 export async function run(_options: { json: boolean }) {
   const sizes = [];
-  for (const size of CLUSTERS.filter(({ pops }) => ONLY?.includes(pops) ?? true)) {
+  for (const size of chosenClusters()) {
     const result = await measure(size);
     process.stderr.write(`${JSON.stringify(result)}\n`);
     sizes.push(result);
