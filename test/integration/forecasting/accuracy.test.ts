@@ -2,9 +2,9 @@ import { describe, expect, it } from 'vitest';
 import { exponentialSmoothing } from '../../../forecasting/models/exponential-smoothing.ts';
 import { predictSeries } from '../../../forecasting/series/prediction.ts';
 import { absent } from '../../bench/data-sets.ts';
-import { m4Hourly, nasaHourly, shopCounts } from '../../bench/forecast-data.ts';
 import { presage, SHIFTS, scoreM4 } from '../../bench/forecast/m4.ts';
 import { poissonDeviance } from '../../bench/forecast/scores.ts';
+import { m4Hourly, nasaHourly, shopCounts } from '../../bench/forecast-data.ts';
 
 const m4 = m4Hourly();
 const nasa = nasaHourly();
