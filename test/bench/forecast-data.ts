@@ -10,9 +10,6 @@ export interface Sample {
   readonly seasons: readonly number[];
 }
 
-// The race imports these from here.
-export { absent, dataPath } from './data-sets.ts';
-
 const rows = (path: string): string[] => readFileSync(path, 'utf8').trim().split('\n').slice(1);
 
 /** The 414 hourly series of the training part of M4. */

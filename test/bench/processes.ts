@@ -71,8 +71,5 @@ async function family(pid: number | undefined): Promise<number[]> {
   return members;
 }
 
-// The race imports these from here.
-export { median, spread } from './statistics.ts';
-
 /** Prints a progress line to stderr. */
 export const say = (line: string): void => void process.stderr.write(`${line}\n`);

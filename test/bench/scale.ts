@@ -17,15 +17,15 @@ const SIZES = [
   { pops: 100, heights: 4 },
   { pops: 300, heights: 3 },
 ];
-/** `SCALE_POPS=30,100` measures only those cluster sizes. */
-const ONLY = process.env.SCALE_POPS?.split(',').map(Number);
+/** The sizes that two cores can carry, unless `SCALE_POPS=30,300` chooses others. */
+const ONLY = (process.env.SCALE_POPS ?? '30,100').split(',').map(Number);
 /** CPU time for a new gossip message and for a duplicate, as measured by the benchmark `agree`. */
 const SERVICE = { firstMs: 0.4, copyMs: 0.1 };
 
 export async function run({ json }: { json: boolean }) {
   const trips = readRoundTrips(dataFile(ROUND_TRIPS));
   const rows: Heights[] = [];
-  for (const { pops, heights } of SIZES.filter((size) => ONLY?.includes(size.pops) ?? true)) {
+  for (const { pops, heights } of SIZES.filter((size) => ONLY.includes(size.pops))) {
     for (const committees of [true, false]) {
       const row = decideHeights({
         trips,

@@ -29,19 +29,19 @@ const CLUSTERS = [
 const SIMULATED = { pops: 300, purges: 100 };
 /** CPU time for a new message and for a duplicate. */
 const SERVICE = { firstMs: 0.4, copyMs: 0.1 };
-/** `INVALIDATE_POPS=8` measures only that cluster size. */
-const ONLY = process.env.INVALIDATE_POPS?.split(',').map(Number);
+/** The sizes that two cores can carry, unless `INVALIDATE_POPS=8,60` chooses others. */
+const ONLY = (process.env.INVALIDATE_POPS ?? '8,30,300').split(',').map(Number);
 
 type Size = (typeof CLUSTERS)[number];
 
 export async function run(_options: { json: boolean }) {
   const sizes = [];
-  for (const size of CLUSTERS.filter(({ pops }) => ONLY?.includes(pops) ?? true)) {
+  for (const size of CLUSTERS.filter(({ pops }) => ONLY.includes(pops))) {
     const result = await measure(size);
     process.stderr.write(`${JSON.stringify(result)}\n`);
     sizes.push(result);
   }
-  if (ONLY?.includes(SIMULATED.pops) ?? true) {
+  if (ONLY.includes(SIMULATED.pops)) {
     const result = simulate();
     process.stderr.write(`${JSON.stringify(result)}\n`);
     if (typeof result !== 'string') sizes.push(result);

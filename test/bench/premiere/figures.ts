@@ -1,4 +1,5 @@
 import type { Fetch } from '../race/origin.ts';
+import { mean, quantile, sum } from '../statistics.ts';
 import type { Sample, Scene } from './browser.ts';
 import type { Contender } from './contenders/cdn.ts';
 import { endOf, PHASES, type Phase, SEGMENTS, startOf } from './program.ts';
@@ -55,8 +56,6 @@ export const COLUMNS = {
 };
 export type Figures = Record<keyof typeof COLUMNS, number>;
 
-export const sum = (values: readonly number[]): number => values.reduce((all, value) => all + value, 0);
-export const mean = (values: readonly number[]): number => sum(values) / values.length;
 const msOf = (samples: Scene['pages']) => samples.map(({ ms }) => ms);
 const hitsOf = (samples: readonly Sample[]) =>
   100 * mean(samples.map(({ status }) => Number(/; hit/i.test(status))));
@@ -69,7 +68,7 @@ export function figuresOf({ samples, pages, fetches, late, costs }: Run, phases:
     samples.filter((one) => isWithin(one) && one.outcome === wanted).length;
   const served = samples.filter(({ outcome }) => outcome !== 'failed');
   const counted = served.filter(isWithin);
-  const waits = msOf(counted.filter(({ path }) => !isVideo(path))).sort((a, b) => a - b);
+  const waits = msOf(counted.filter(({ path }) => !isVideo(path)));
   // The first request for a file at a PoP, except for the files with which the stores were filled.
   const firsts = [...Map.groupBy(served, ({ pop, path }) => pop + path).values()]
     .map(([first]) => first!)
@@ -77,7 +76,7 @@ export function figuresOf({ samples, pages, fetches, late, costs }: Run, phases:
   const spent = phases.map((phase) => costs[PHASES.indexOf(phase)]!);
   return {
     meanMs: mean(waits),
-    p99Ms: waits[Math.floor(0.99 * waits.length)] ?? Number.NaN,
+    p99Ms: quantile(waits, 0.99),
     pageMs: mean(msOf(pages.filter(isWithin))),
     videoMs: mean(msOf(counted.filter(({ path }) => path === CLIP_PATH))),
     late: phases.includes('live') ? (100 * mean(late)) / SEGMENTS.length : Number.NaN,

@@ -6,8 +6,9 @@ import { installed } from '../../support/programs.ts';
 import type { BenchOptions, BenchResult } from '../bench.ts';
 import { say } from '../processes.ts';
 import { canRace, runIsolated } from '../race/isolation.ts';
+import { mean } from '../statistics.ts';
 import { CONTENDERS, type Contender } from './contenders/cdn.ts';
-import { COLUMNS, type Figures, figuresOf, mean, type Run, type Task } from './figures.ts';
+import { COLUMNS, type Figures, figuresOf, type Run, type Task } from './figures.ts';
 import { PHASES } from './program.ts';
 
 export const USAGE = `npm run bench -- premiere [CONTENDER…] [OPTION…]

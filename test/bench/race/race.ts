@@ -1,8 +1,9 @@
 import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import type { BenchOptions, BenchResult } from '../bench.ts';
-import { absent, dataPath } from '../forecast-data.ts';
-import { median, say } from '../processes.ts';
+import { absent, dataPath } from '../data-sets.ts';
+import { say } from '../processes.ts';
+import { median } from '../statistics.ts';
 import { COURSES, type Course } from './courses.ts';
 import { figuresOf, requestLog } from './figures.ts';
 import { canRace, runPlan } from './isolation.ts';

@@ -1,4 +1,4 @@
-import { median, spread } from '../processes.ts';
+import { median, spread } from '../statistics.ts';
 import type { Figures } from './figures.ts';
 import type { Conditions } from './plan.ts';
 

@@ -1,4 +1,4 @@
-import { median } from '../../processes.ts';
+import { median } from '../../statistics.ts';
 import { markdown } from '../table.ts';
 import { type Outcome, type Plan, type Sample, VISITS } from './plan.ts';
 
