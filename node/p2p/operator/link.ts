@@ -145,7 +145,8 @@ export class ClusterLink {
   ): Promise<Reply> {
     const found = this.pops.find((one) => one.pop === pop);
     let failure = found?.failure ?? new PresageError('PEER_UNKNOWN');
-    for (const { address, entry } of found?.routes ?? []) {
+    const routes = found?.failure ? this.#search.routesTo(pop) : (found?.routes ?? []);
+    for (const { address, entry } of routes) {
       if (call.isConfidential && entry !== pop) continue;
       // A receipt makes any route safe, even one through the PoP that is being revoked.
       if (this.revocations.has(entry) && !this.#search.signers.has(pop)) continue;

@@ -112,6 +112,11 @@ export class Search {
     throw new PresageError('CLUSTER_UNREACHABLE', [what, ...reasons].join('\n'));
   }
 
+  /** Returns the routes that are known by now. A reply may arrive after `run` has stopped waiting for it. */
+  routesTo(pop: PopId): OperatorRoute[] {
+    return (this.#routes.get(pop) ?? []).filter(({ entry }) => !this.#isExcluded(entry));
+  }
+
   #members() {
     return [...this.#listed.values()].filter(({ certificate }) => !this.#isExcluded(certificate.pop));
   }
@@ -120,18 +125,14 @@ export class Search {
     return this.revocations.has(pop) || retires(this.#list, pop);
   }
 
-  #routesTo(pop: PopId): OperatorRoute[] {
-    return (this.#routes.get(pop) ?? []).filter(({ entry }) => !this.#isExcluded(entry));
-  }
-
   #isComplete(): boolean {
     const pops = this.#members();
-    return pops.length > 0 && pops.every(({ certificate }) => this.#routesTo(certificate.pop).length > 0);
+    return pops.length > 0 && pops.every(({ certificate }) => this.routesTo(certificate.pop).length > 0);
   }
 
   #found(listed: SurveyedPop & { readonly certificate: Certificate }): FoundPop {
     const { pop, name } = listed.certificate;
-    const routes = this.#routesTo(pop).sort((a, b) => Number(b.entry === pop) - Number(a.entry === pop));
+    const routes = this.routesTo(pop).sort((a, b) => Number(b.entry === pop) - Number(a.entry === pop));
     const errors = [...listed.addresses, pop].flatMap((key) => this.#errors.get(key) ?? []);
     // An error from the PoP itself says more than one from the way to it.
     const error =
@@ -157,21 +158,21 @@ export class Search {
   async #attempt(address: string, target: PopId | undefined): Promise<void> {
     if (target)
       await new Promise<void>((resolve) => this.#cancelDetours.push(this.#clock.after(DETOUR_MS, resolve)));
-    if (this.#isOver || (target && this.#routesTo(target).length > 0)) return;
+    if (this.#isOver || (target && this.routesTo(target).length > 0)) return;
     const { reply, from } = await this.#survey(address, target);
-    if (this.#isOver) return;
     const pop = target ?? from;
     this.#learn(pop, reply);
     this.#routes.set(pop, [...(this.#routes.get(pop) ?? []), { address, entry: from }]);
     if (!target && !reply.pops[0]?.features?.includes(RECEIPTS)) this.signers.delete(pop);
+    if (this.#isOver) return;
     const entries = [...this.#routes.keys()].flatMap(
-      (one) => this.#routesTo(one).find(({ entry }) => entry === one) ?? [],
+      (one) => this.routesTo(one).find(({ entry }) => entry === one) ?? [],
     );
     const waitMs = entries.length > 1 && this.#isComplete() ? COMPLETE_WAIT_MS : MAX_WAIT_MS;
     this.#cancelTimeout();
     this.#cancelTimeout = this.#clock.after(waitMs, () => this.#done.resolve());
     for (const { certificate, addresses } of this.#members()) {
-      if (this.#routesTo(certificate.pop).length > 0) continue;
+      if (this.routesTo(certificate.pop).length > 0) continue;
       for (const direct of addresses.filter(isPeerAddress)) this.#ask(direct);
       for (const detour of entries.slice(0, DETOURS)) this.#ask(detour.address, certificate.pop);
     }

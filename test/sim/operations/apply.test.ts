@@ -2,6 +2,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { HOLD_MS } from '../../../node/admin/canary/canary.ts';
 import { charterFromTable } from '../../../node/cluster/charter-toml.ts';
 import { COMMIT_CALL } from '../../../protocol/admin/operator/change-calls.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import {
   addressIn,
   CLUSTER,
@@ -87,6 +88,14 @@ describe('presage apply', () => {
     expect(await fleet.finish(result)).toMatchObject({ outcome: 'applied', missing: [] });
     expect(await states()).toEqual(CHANGED);
     expect(failing.size).toBe(0);
+  });
+
+  it('gets the acknowledgment of a PoP that was too busy when the command began', async () => {
+    const { clock, machines } = fleet;
+    const recovery = sleep(clock, 7_000);
+    apply.liars.set(machines[2]!, (_, obey) => recovery.then(obey));
+    const { result } = apply.run(tableOf(GOOD), canary);
+    expect(await fleet.finish(result)).toMatchObject({ outcome: 'applied', missing: [] });
   });
 
   it('refuses a change that fails in the rehearsal, and harms no client', async () => {

@@ -9,10 +9,11 @@ export const STEP_LINES = /--- at \d+ s: .*/g;
 /** A shell function that repeats a block until it prints the expected text. Its pause leaves the processor to the PoPs. */
 const EXPECT = `
 expect() {
-  local deadline=$((SECONDS + ${TIMEOUT_S}))
+  local deadline=$((SECONDS + ${TIMEOUT_S})) first
   until output=$(eval "$1" | tr -d '\\r') && [[ $output == $2 ]]; do
+    : "\${first=$output}"
     if ((SECONDS > deadline)); then
-      printf '%s\\n--- printed:\\n%s\\n--- instead of:\\n%s\\n' "$1" "$output" "$2" >&2
+      printf '%s\\n--- printed first:\\n%s\\n--- and last:\\n%s\\n--- instead of:\\n%s\\n' "$1" "$first" "$output" "$2" >&2
       exit 1
     fi
     sleep 1
