@@ -6,7 +6,9 @@ import { type Outcome, runScenario } from './scenario.ts';
 
 /** Together, these use all of `FEATURES`. `.ci/run` adds fresh seeds. */
 const USUAL_SEEDS = [4, 6, 8, 3];
-const SEEDS = IS_LONG ? [...new Set([...USUAL_SEEDS, ...seedsInTurn(32, 4)])] : USUAL_SEEDS;
+/** A peer holds the slice of a small read, but `verify = "origin"` forbids taking it. */
+const FAILED_ONCE = [1798663811];
+const SEEDS = [...new Set([...USUAL_SEEDS, ...FAILED_ONCE, ...(IS_LONG ? seedsInTurn(32, 4) : [])])];
 const FEATURES = [
   'shielded requests',
   'shielded personal responses',

@@ -108,7 +108,7 @@ export class SliceReader {
     return undefined;
   }
 
-  /** Returns the slices of some ranges that no PoP is known to store. */
+  /** Returns the slices of some ranges that must come from the origin. */
   async lacking(ranges: readonly ByteRange[]): Promise<Key16[]> {
     const lacking = new Set<Key16>();
     for (const index of slicesIn(ranges)) {
@@ -118,14 +118,20 @@ export class SliceReader {
     return [...lacking];
   }
 
-  /** Returns the first slice of some ranges that no PoP is known to store, if any. */
+  /** Returns the first slice of some ranges that must come from the origin, if any. */
   async firstLacking(ranges: readonly ByteRange[]): Promise<number | undefined> {
     for (const index of slicesIn(ranges)) if (await this.#isLacking(this.#resolve(index))) return index;
     return undefined;
   }
 
   async #isLacking(slice: Resolved): Promise<boolean> {
-    return !(await this.#load(slice)) && !this.#context.deps.cluster?.peers.isHeld?.(slice.key16);
+    if (await this.#load(slice)) return false;
+    return this.#skipsPeers || !this.#context.deps.cluster?.peers.isHeld?.(slice.key16);
+  }
+
+  /** With `verify = "origin"`, no slice comes from a peer, because the digest of the file cannot prove it. */
+  get #skipsPeers(): boolean {
+    return this.#request.skipsPeers || this.#request.resolved.site.verify === 'origin';
   }
 
   /** Whether the response to the client's own request has a range. */
@@ -267,7 +273,7 @@ export class SliceReader {
     // The last attempt depends on neither the disk nor other PoPs or clients.
     const isLast = attempt === ATTEMPTS_MAX;
     if (held && isUsable(held) && !isLast) return { resolved, content: held, stored: Promise.resolve(held) };
-    const { purpose, requester, headers, skipsPeers, uncollapsed } = this.#request;
+    const { purpose, requester, headers, uncollapsed } = this.#request;
     const isAlone = isLast || this.isFormer;
     requester.signal?.throwIfAborted();
     const request: FillRequest = {
@@ -279,7 +285,7 @@ export class SliceReader {
       ],
       lines: () => [],
       stored: held && this.#context.stored(held),
-      skipsPeers: skipsPeers || !!held || isAlone || resolved.site.verify === 'origin',
+      skipsPeers: this.#skipsPeers || !!held || isAlone,
       uncollapsed: uncollapsed || isAlone,
     };
     const joined = this.#fills.join(request);
