@@ -8,6 +8,8 @@ import { hash32 } from '../../protocol/core/math/rendezvous.ts';
 export const HOST = 'one.example';
 /** Number of lasting resources, about 70 MiB in total. Higher ids are requested only once. */
 export const RESOURCES = 4_000;
+/** Lifetime of most responses. */
+export const LIFETIME_SECONDS = 600;
 export const FOLDERS = 997;
 export const TAGS = 1_009;
 
@@ -30,7 +32,7 @@ export function bodyOf(id: number, version: number): Buffer {
 
 function cacheControlOf(id: number): string {
   if (id % 100 === 50) return 'no-store';
-  return id % 10 === 3 ? 'max-age=30, stale-while-revalidate=10' : 'max-age=600';
+  return id % 10 === 3 ? 'max-age=30, stale-while-revalidate=10' : `max-age=${LIFETIME_SECONDS}`;
 }
 
 /** The origin of the soak test. The ETag of a response is its version. */

@@ -2,11 +2,12 @@ import { DISRUPTIONS, type Disruption } from './causes.ts';
 import { type FailureCount, total } from './journal.ts';
 import { BUDGET_MIB, POPS } from './pops.ts';
 import type { PopSample, Sample } from './sampler.ts';
+import { LIFETIME_SECONDS } from './site.ts';
 
 /** Share of a run in which caches and tables fill. Trends are measured after it. */
 export const WARM_UP = 1 / 3;
-/** Shortest run whose memory and hit ratio are judged, seconds. Most responses first expire after ten minutes. */
-const TRENDS_FROM = 1_800;
+/** Shortest run whose warm-up includes the first expiry of most responses, and whose memory is judged, seconds. */
+const TRENDS_FROM = 3 * LIFETIME_SECONDS;
 /** Shortest run whose rate is judged, seconds. In a shorter one, disruptions leave no time to recover. */
 const RATE_FROM = 720;
 /** Maximum growth per hour that counts as flat, as a share of the median. */
@@ -66,7 +67,7 @@ export function judge(run: Run): Verdict {
       ? flat('Resident memory is flat', secondHalf, 'resident', true, SETTLED.growthMax)
       : flat('Resident memory is flat', warm, 'resident', isLong),
     steadyRate(run.samples, Math.round(run.seconds) >= RATE_FROM),
-    steadyHitRatio(warm, isLong),
+    steadyHitRatio(isLong ? warm : run.samples, isLong),
   ];
   const hasFailed = checks.some(({ result }) => result === 'failed');
   return { result: hasFailed ? 'failed' : run.isComplete ? 'passed' : 'incomplete', checks };
@@ -181,17 +182,16 @@ function steadyRate(all: readonly Sample[], isLong: boolean): Check {
   return check('Rate is steady', worst.share >= RATE_MIN, evidence, isLong);
 }
 
+/** In a short run, the caches are still filling, so the ratio may rise. It must not fall before the responses expire. */
 function steadyHitRatio(samples: readonly Sample[], isLong: boolean): Check {
-  const calm = samples.filter(({ isDisrupted }) => !isDisrupted);
+  const calm = samples.filter(({ at, isDisrupted }) => !isDisrupted && (isLong || at < LIFETIME_SECONDS));
   if (calm.length < 4) return check('Hit ratio is steady', false, 'no samples', isLong);
   const ratios = [0, 1, 2, 3]
     .map((quarter) => calm.slice((quarter * calm.length) / 4, ((quarter + 1) * calm.length) / 4))
     .map((part) => sum(part, 'hits') / sum(part, 'responses'));
-  const evidence = `${ratios.map((ratio) => `${(100 * ratio).toFixed(1)} %`).join(', ')} by quarter, between disruptions`;
-  return check(
-    'Hit ratio is steady',
-    Math.max(...ratios) - Math.min(...ratios) <= HIT_RATIO_SPREAD_MAX,
-    evidence,
-    isLong,
+  const falls = ratios.map(
+    (ratio, quarter) => Math.max(...(isLong ? ratios : ratios.slice(0, quarter + 1))) - ratio,
   );
+  const evidence = `${ratios.map((ratio) => `${(100 * ratio).toFixed(1)} %`).join(', ')} by quarter, between disruptions`;
+  return check('Hit ratio is steady', Math.max(...falls) <= HIT_RATIO_SPREAD_MAX, evidence);
 }

@@ -51,6 +51,15 @@ describe('Soak test', () => {
     expect(failedChecks(60, change)).toEqual(failed);
   });
 
+  it.each<[boolean, (minute: number) => number]>([
+    [true, (minute) => Math.min(90, 50 + 10 * minute)],
+    [true, (minute) => (minute < 10 ? 90 : 70)],
+    [false, (minute) => 90 - minute],
+  ])('judges the hit ratio of a short run until the first expiry: %s', (isSteady, hitsOf) => {
+    const failed = failedChecks(12, (minute) => ({ hits: hitsOf(minute) }));
+    expect(!failed.includes('Hit ratio is steady')).toBe(isSteady);
+  });
+
   it.each([
     [[], 8],
     [['Resident memory is flat'], 12],
