@@ -1,9 +1,10 @@
 import { afterEach, describe, expect, it } from 'vitest';
+import { IS_LONG } from '../../support/programs.ts';
 import { addressIn, revocationsOf, STALE_HOST } from '../cluster/operator.ts';
 import { SeededDraws } from '../world/random.ts';
 import { bodyAt, DistantCluster, FAR, NEAR, NEIGHBOR } from './world.ts';
 
-const SEEDS = process.env.TEST_LONG ? 10 : 1;
+const SEEDS = IS_LONG ? 10 : 1;
 /** The last one is sliced, if it has a validator. */
 const SIZES = [3_000_000, 7_000_000, 12_000_000];
 

@@ -7,12 +7,12 @@ import type { IssuedPurge } from '../../../protocol/purge/invalidation/purge.ts'
 import type { PurgeScope } from '../../../protocol/purge/invalidation/scopes.ts';
 import { NOTICES_PROTOCOL } from '../../../protocol/purge/notices/messages.ts';
 import { isOfKind } from '../../../protocol/purge/notices/notice.ts';
+import { IS_LONG } from '../../support/programs.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
 import { VirtualDatabase } from '../world/database.ts';
 import { VirtualDisk } from '../world/disk.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR, type Options } from './world.ts';
 
-const isLong = Boolean(process.env.TEST_LONG);
 const POPS = [NEAR, FAR, NEIGHBOR];
 /** With the least memory, this many batches make a PoP forget the first of them. */
 const FORGETTING = 6;
@@ -175,7 +175,7 @@ describe('A forgotten purge', () => {
   });
 });
 
-describe.runIf(isLong)('Many purges', { timeout: 280_000 }, () => {
+describe.runIf(IS_LONG)('Many purges', { timeout: 280_000 }, () => {
   async function purgeUrls(count: number): Promise<void> {
     for (let done = 0; done < count; done += 128)
       await purge(

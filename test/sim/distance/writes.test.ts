@@ -4,6 +4,7 @@ import type { OriginClient, OriginRequest } from '../../../node/http/origins/ori
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import { IS_LONG } from '../../support/programs.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR } from './world.ts';
 
@@ -226,7 +227,7 @@ describe('Many writes', () => {
     expect(await read(NEIGHBOR, '/other', ...paths)).toEqual(['v1', ...current(paths)]);
   });
 
-  it.runIf(process.env.TEST_LONG)(
+  it.runIf(IS_LONG)(
     'to 4,000 files and as many beacons cause no purge of the site',
     { timeout: 120_000 },
     async () => {
