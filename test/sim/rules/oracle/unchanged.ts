@@ -48,9 +48,10 @@ function changedPart(
   const sent = exchange.request;
   if (arrived.method !== sent.method) return 'method';
   // Parameters are removed only in the hope of a response that can be shared.
-  const isHopeless = evidence
+  const lessons = evidence
     .lessonsFor(exchange)
-    .some((one) => evidence.intended(one).target === arrived.target);
+    .filter((one) => evidence.intended(one).target === arrived.target);
+  const isHopeless = lessons.length > 0;
   if (arrived.target !== sent.target && (isHopeless || arrived.target !== evidence.intended(exchange).target))
     return 'target';
   if (arrived.body !== sent.body) return 'body';
@@ -59,8 +60,9 @@ function changedPart(
     (name) => !free.includes(name) && arrived.headers[name] !== sent.headers[name],
   );
   if (header) return header;
-  // So are further codings offered. The client must then get the response decoded.
-  if (isHopeless && ['gzip', 'br'].some((coding) => accepts(arrived, coding) && !accepts(sent, coding)))
+  // So are further codings offered. The client must then get the response decoded. An error does not end that hope.
+  const isUnstorable = lessons.some((one) => (one.received?.status ?? 0) < 500);
+  if (isUnstorable && ['gzip', 'br'].some((coding) => accepts(arrived, coding) && !accepts(sent, coding)))
     return 'accept-encoding';
   const address = arrived.headers['x-forwarded-for'];
   return address !== exchange.address ? 'address' : undefined;
