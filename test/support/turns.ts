@@ -38,8 +38,16 @@ export const SLOW_FILES: readonly string[] = [
   'demo',
   'certificates',
   'rehearsal',
+  'bystanders',
+  'grpc',
+  'differential/zones',
+  'many-origins',
+  'threads',
+  'operator',
+  'interrupted-orders',
+  'slow-peer',
 ].map((name) => `test/system/${name}.test.ts`);
-const SLOW_FILES_PER_TURN = 6;
+const SLOW_FILES_PER_TURN = 4;
 
 /** Returns the `count` items whose turn it is. Without a turn, or with `all`, it returns all. */
 export function inTurn<T>(items: readonly T[], count: number, turn = process.env.TEST_TURN ?? 'all'): T[] {
