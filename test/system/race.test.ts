@@ -27,9 +27,11 @@ const WARM_UP = [
   ...[0, 2_000, 4_000].flatMap((at) => ALL_POPS.map((pop) => request(at, pop, `/${at}-${pop}`, 20_000))),
   ...SIZES.map((size) => request(1_000, HOLDER, `/held-${size}`, size)),
 ];
-const NEW = ALL_POPS.map((pop) => request(WARM_UP_MS + 500, pop, `/new-${pop}`, 8_000));
-const HELD_NEARBY = SIZES.map((size, n) => request(WARM_UP_MS + 1_500, 2 + n, `/held-${size}`, size));
-const HELD_FAR_AWAY = [request(WARM_UP_MS + 2_500, BESIDE_ORIGIN, '/held-8000', 8_000)];
+/** On a busy machine, reading the counters at the end of the warm-up takes seconds. */
+const START_MS = WARM_UP_MS + 5_000;
+const NEW = ALL_POPS.map((pop) => request(START_MS, pop, `/new-${pop}`, 8_000));
+const HELD_NEARBY = SIZES.map((size, n) => request(START_MS + 1_000, 2 + n, `/held-${size}`, size));
+const HELD_FAR_AWAY = [request(START_MS + 2_000, BESIDE_ORIGIN, '/held-8000', 8_000)];
 const COUNTED = [...NEW, ...HELD_NEARBY, ...HELD_FAR_AWAY];
 
 /** Returns an epoch that does not end within five minutes, because PoPs would then copy files on their own. */
@@ -60,7 +62,8 @@ describe.runIf(IS_LONG && canRace())('Misses across real distances', () => {
       budget: 64 << 20,
       epochS: quietEpochS(),
       contenders: ['nginx', 'presage'],
-      site: 'prefetch = false',
+      // Parents are the subject of `sim/distance`.
+      site: 'prefetch = false\nshield = "off"',
     });
     presage = lanes.presage!;
     nginx = lanes.nginx!;

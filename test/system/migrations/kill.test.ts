@@ -1,4 +1,7 @@
 import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 import { loadConfig } from '../../../node/config/config.ts';
 import { http, scratch, startDaemon } from '../../e2e/daemon.ts';
@@ -8,32 +11,42 @@ import { FINISHED, killRepeatedly } from './kills.ts';
 
 const RESPONSES = 6_000;
 const KILLS = 8;
-/** Nothing listens there, so every miss fails. */
-const ORIGIN = 'http://127.0.0.1:9';
 
 it.runIf(IS_LONG)('a migration loses no response and no purge, however often it is killed', async () => {
   const dataDir = scratch(onTestFinished);
-  const old = await FirstRelease.create(loadConfig({ flags: { 'data-dir': dataDir, origin: ORIGIN } }));
   const bodies = Array.from({ length: RESPONSES }, (_, number) =>
     randomBytes(number % 100 === 0 ? 1_200_000 : number % 50 === 0 ? 300_000 : 500),
   );
+  // A migrated response is served only after the origin has confirmed it.
+  const server = createServer(({ url = '' }, response) => {
+    const body = bodies[Number(url.slice(1))];
+    const headers = { etag: '"1"', 'cache-control': 'max-age=86400', 'content-length': body?.length ?? 0 };
+    response.writeHead(200, headers).end(body);
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void server.close());
+  const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const old = await FirstRelease.create(loadConfig({ flags: { 'data-dir': dataDir, origin } }));
   for (const [number, body] of bodies.entries())
     await old.store({ path: `/${number}`, body, isEncrypted: number % 3 === 0 });
   await old.purge(old.identity.self, 1, 'prefix', '/7');
   await old.database.close();
 
-  const flags = ['--origin', ORIGIN, '--http', '127.0.0.1:0', '--dns', '127.0.0.1:0'];
+  const flags = ['--origin', origin, '--http', '127.0.0.1:0', '--dns', '127.0.0.1:0'];
   const messages = await killRepeatedly(dataDir, flags, { kills: KILLS, largeMs: 100 });
   // On a fast disk, the last kills may come too late.
   expect(messages.filter((message) => message !== FINISHED).length).toBeGreaterThanOrEqual(KILLS / 2);
 
   const daemon = await startDaemon(dataDir, flags);
   onTestFinished(async () => void (await daemon.stop()));
-  const wrong: number[] = [];
+  const wrong: string[] = [];
   for (const [number, body] of bodies.entries()) {
     const response = await http({ url: `${daemon.ready.http}/${number}`, headers: { host: HOST } });
-    if (response.body.equals(body) === String(number).startsWith('7')) wrong.push(number);
+    const status = String(response.headers['cache-status']);
+    const isPurged = String(number).startsWith('7');
+    if (!response.body.equals(body) || status.includes('uri-miss') !== isPurged)
+      wrong.push(`${number}: ${status}`);
   }
-  expect(wrong).toEqual([]);
+  expect(wrong.slice(0, 20)).toEqual([]);
   expect(await daemon.rpc('store.check')).toMatchObject({ damaged: 0 });
 });

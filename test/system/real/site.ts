@@ -147,9 +147,16 @@ export class Site {
       requests.some((earlier) => earlier.at < one.at && pathOf(earlier) === pathOf(one));
     // A path that is fetched for every client is the least likely to have been repeated by chance.
     const timesOf = (one: Relayed) => requests.filter((other) => pathOf(other) === pathOf(one)).length;
+    // The reloads of a playlist differ only in their queries.
+    const isExact = (one: Relayed) => requests.some(({ at, target }) => at < one.at && target === one.target);
     const repeats = recent
       .filter(isRepeat)
-      .sort((a, b) => Number(isMarked(b)) - Number(isMarked(a)) || timesOf(a) - timesOf(b))
+      .sort(
+        (a, b) =>
+          Number(isExact(b)) - Number(isExact(a)) ||
+          Number(isMarked(b)) - Number(isMarked(a)) ||
+          timesOf(a) - timesOf(b),
+      )
       .slice(0, count);
     return recent.filter((one) => !repeats.includes(one));
   }

@@ -8,6 +8,8 @@ import { Site, untilCopied } from './site.ts';
 import { Stage } from './stage.ts';
 
 const POPS = [0, 1, 2];
+/** `Cache-Status`, `Via` and `Age` of a hit. Without TLS, Chromium takes no Brotli, so it gets the origin's own gzip. */
+const OWN_HEADER_BYTES = 128;
 const PLUGIN = new URL('../../../node/examples/wordpress/presage.php', import.meta.url);
 
 describe.runIf(IS_LONG && installed(...WORDPRESS_PROGRAMS, 'chromium'))(
@@ -54,7 +56,7 @@ describe.runIf(IS_LONG && installed(...WORDPRESS_PROGRAMS, 'chromium'))(
       expect(await problems()).not.toContain('wait for the origin');
     });
 
-    it('serves Chromium at least 95 % hits, and no more bytes than nginx with gzip', async () => {
+    it('serves Chromium at least 95 % hits, and bodies no larger than those of nginx with gzip', async () => {
       // What the first visitor gets with cookies is not shared.
       await read(await site.visitor());
       const { second, elsewhere } = await site.runs('WordPress, preset', read);
@@ -65,9 +67,9 @@ describe.runIf(IS_LONG && installed(...WORDPRESS_PROGRAMS, 'chromium'))(
       const direct = await Relay.start(stage, { port: wordpress.port });
       await read(direct);
       process.stdout.write(
-        `bytes for Chromium | Presage ${second.bytes} | nginx with gzip ${direct.received}\n`,
+        `bytes for Chromium | Presage ${second.bytes} | nginx with gzip ${direct.received} | ${second.clients} responses\n`,
       );
-      expect(second.bytes).toBeLessThanOrEqual(direct.received);
+      expect(second.bytes).toBeLessThanOrEqual(direct.received + OWN_HEADER_BYTES * second.clients);
     });
 
     it('serves a new post at every PoP at once, with the example plugin', async () => {
