@@ -1,5 +1,6 @@
 #!/usr/bin/env node
 // Node 12 must be able to parse this file to print the version check: no top-level await, `?.` or `??`.
+import { existsSync } from 'node:fs';
 import nodeModule from 'node:module';
 import os from 'node:os';
 import { fileURLToPath } from 'node:url';
@@ -28,6 +29,22 @@ function rankOf(version: string): number {
   return 1000 * major + minor;
 }
 
+/**
+ * Returns the directory for compiled code, which shortens each start. It is never shared, because other users could
+ * plant code there. For the same reason it ignores `HOME`, which `sudo` may pass on.
+ */
+function compileCache(): string | undefined {
+  if (import.meta.url.endsWith('.ts'))
+    return fileURLToPath(new URL('../node_modules/.cache/presage', import.meta.url));
+  try {
+    const { homedir } = os.userInfo();
+    return existsSync(homedir) ? `${homedir}/.cache/presage` : undefined;
+  } catch {
+    // The user of a container need not have an account.
+    return undefined;
+  }
+}
+
 async function main(): Promise<void> {
   // A reload must not end a daemon that is still starting, or already closing.
   if (process.argv[2] === 'start') process.on('SIGHUP', () => undefined);
@@ -36,13 +53,11 @@ async function main(): Promise<void> {
     process.env.UV_THREADPOOL_SIZE = String(
       Math.min(FILE_THREADS.max, FILE_THREADS.perCore * os.availableParallelism()),
     );
-  // When running from the sources, cache the compiled code: stripping types costs 200 ms and 20 MB per start. The cache
-  // is inside the package, because other users could plant code in a shared directory.
-  if (import.meta.url.endsWith('.ts') && process.env.NODE_COMPILE_CACHE === undefined) {
-    const directory = fileURLToPath(new URL('../node_modules/.cache/presage', import.meta.url));
-    nodeModule.enableCompileCache(directory);
+  const cache = process.env.NODE_COMPILE_CACHE ?? compileCache();
+  if (cache) {
+    nodeModule.enableCompileCache(cache);
     // Worker threads and child processes inherit the cache. With it, a worker takes 21 MB instead of 55.
-    process.env.NODE_COMPILE_CACHE = directory;
+    process.env.NODE_COMPILE_CACHE = cache;
   }
   setTimeout(nodeModule.flushCompileCache, FLUSH_MS).unref();
 

@@ -1,13 +1,15 @@
 import { Argument, Command, CommanderError, InvalidArgumentError, Option } from 'commander';
+import { existsSync } from 'node:fs';
 import { coded, ERRORS, type PresageError } from '../../protocol/core/errors.ts';
-import { explainConfig } from '../config/config.ts';
+import { type ConfigSources, type Explained, loadConfig } from '../config/config.ts';
+import { meansService, SERVICE } from '../config/implied.ts';
 import { flagOf, PATHS, specOf, variableOf } from '../config/keys.ts';
 import { RETIRED_KEYS } from '../config/retired.ts';
 import { findCommit } from '../platform/commit.ts';
 import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
 import { arrangeHelp } from './command-groups.ts';
-import { integer, repeated, withDaemon } from './daemon-options.ts';
+import { integer, repeated, SERVICE_SOURCES, withDaemon } from './daemon-options.ts';
 import { withLogOptions } from './log-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
 import { optionWarnings } from './option-warnings.ts';
@@ -170,13 +172,22 @@ function configurationFlags(options: Readonly<Record<string, unknown>>): Record<
   return flags;
 }
 
-const effective = (options: Readonly<Record<string, unknown>>, io: CommandIo) =>
-  explainConfig({
-    file: options.config as string | undefined,
-    flags: configurationFlags(options),
-    env: io.env,
-    cwd: io.cwd,
-  });
+const sourcesOf = (options: Readonly<Record<string, unknown>>, { env, cwd }: CommandIo) => ({
+  file: options.config as string | undefined,
+  flags: configurationFlags(options),
+  env,
+  cwd,
+});
+
+const explain = async (sources: ConfigSources) =>
+  (await import('../cluster/implied-settings.ts')).explainPop(sources);
+
+/** Returns the configuration that a command inspects. Without any setting, that is the one of the service. */
+function effective(options: Readonly<Record<string, unknown>>, io: CommandIo): Promise<Explained> {
+  const sources = sourcesOf(options, io);
+  const isService = Object.keys(sources.flags).length === 0 && meansService(options, io);
+  return explain(isService && existsSync(SERVICE.file) ? SERVICE_SOURCES : sources);
+}
 
 function startCommand(program: Command, io: CommandIo): void {
   withConfiguration(
@@ -186,23 +197,30 @@ function startCommand(program: Command, io: CommandIo): void {
       .option(
         '--join <TOKEN>',
         'Join a cluster first, with a token from `presage invite`, its file, or - for stdin',
+      )
+      .option(
+        '--service',
+        `Run it under systemd, also after a reboot. The other flags go into ${SERVICE.file}`,
       ),
   )
     .description(
       'Run this PoP until it receives SIGTERM. With --origin only, it serves all host names from that origin.',
     )
     .action(async (options: Record<string, unknown>) => {
+      const token = options.join as string | undefined;
+      if (options.service)
+        return (await import('./service.ts')).startService(sourcesOf(options, io), token, io);
       // Without a handler, a SIGHUP during startup would end the process. The reload follows once the daemon runs.
       let isReloadDue = false;
       process.once('SIGHUP', () => {
         isReloadDue = true;
       });
-      if (typeof options.join === 'string') {
+      if (token !== undefined) {
         const { joinAtStart } = await import('../p2p/joining/enrollment.ts');
         // An https listener is valid only once there is a charter.
-        await joinAtStart(options.join, effective({ ...options, http: 'off' }, io).config, io);
+        await joinAtStart(token, loadConfig(sourcesOf({ ...options, http: 'off' }, io)), io);
       }
-      const explained = effective(options, io);
+      const explained = await explain(sourcesOf(options, io));
       const { start } = await import('../daemon/start.ts');
       await start(explained.config, explained, () => isReloadDue);
     });
@@ -369,7 +387,7 @@ function configCommand(program: Command, io: CommandIo): void {
     )
     .option('--json', 'Print the result as JSON')
     .action(async (options: Record<string, unknown> & { running?: boolean; json?: boolean; on?: string }) => {
-      const explained = effective(options, io);
+      const explained = await effective(options, io);
       const warn = (warning: string) => io.stderr.write(`warning: ${printable(warning)}\n`);
       explained.warnings.forEach(warn);
       const { json, on } = options;

@@ -1,5 +1,7 @@
+import { existsSync } from 'node:fs';
 import { type Command, InvalidArgumentError } from 'commander';
 import { loadConfig } from '../config/config.ts';
+import { meansService, SERVICE } from '../config/implied.ts';
 import { parseDuration, parseRate, unitWarning } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 
@@ -32,8 +34,13 @@ export interface DaemonOptions {
   readonly via?: readonly string[];
 }
 
-/** Returns the data directory that options, environment or configuration file set. */
+export const SERVICE_SOURCES = { file: SERVICE.file, cwd: SERVICE.dataDir };
+
+/** Returns the data directory that options, environment or configuration file set, or else that of the service. */
 export function dataDirOf(options: DaemonOptions, io: CommandIo): string {
+  // Other users cannot read the file of the service. The error of their call says so.
+  if (meansService(options, io))
+    return existsSync(SERVICE.file) ? loadConfig(SERVICE_SOURCES).dataDir : SERVICE.dataDir;
   const flags = options.dataDir === undefined ? {} : { 'data-dir': options.dataDir };
   return loadConfig({ file: options.config, flags, env: io.env, cwd: io.cwd }).dataDir;
 }

@@ -14,14 +14,14 @@ export interface DoctorOptions {
 
 /** Prints all findings. Returns whether none is an error. An invalid configuration is a finding, too. */
 export async function doctor(
-  configure: () => Explained,
+  configure: () => Promise<Explained>,
   options: DoctorOptions,
   io: CommandIo,
 ): Promise<boolean> {
   let findings: Diagnosis[];
   try {
     checkResolver(options);
-    const explained = configure();
+    const explained = await configure();
     findings = [
       ...explained.warnings.map((text) => ({
         check: 'configuration',
@@ -55,7 +55,7 @@ async function withRunningValues({ config, entries, file }: Explained): Promise<
   if (!running) return config;
   const flags = entries.flatMap((own) => {
     const given = [own, running.values.find(({ key }) => key === own.key)].find(
-      (entry) => entry && entry.source !== 'default' && entry.source !== 'unset',
+      (entry) => entry && entry.from !== 'default' && entry.source !== 'unset',
     );
     return given ? [[flagOf(own.key), given.value]] : [];
   });

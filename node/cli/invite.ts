@@ -31,6 +31,7 @@ import { saveCharter } from './apply/signer.ts';
 import { type CertificateOptions, fieldsOf, withCertificate } from './certificate-options.ts';
 import { type DaemonOptions, dataDirOf, withLocalDaemon } from './daemon-options.ts';
 import { foundIfAlone } from './founding.ts';
+import { glueWarnings } from './glue.ts';
 import { sourceAddress } from './join.ts';
 import { parsePop } from './keys-invite.ts';
 import { retireDisplaced } from './members.ts';
@@ -51,7 +52,7 @@ type Report = (line: string) => void;
 export function inviteCommand(command: Command, io: CommandIo): void {
   command
     .description(
-      'Print the token with which a further machine joins: `presage start --join - < TOKEN`. The first time, run this beside ' +
+      'Print the token with which a further machine joins: `presage start --service --join - <<< TOKEN`. The first time, run this beside ' +
         'your standalone PoP. It founds a cluster in --dir, restarts once, and keeps its sites, cache and certificates. ' +
         'A new region is added to the charter; without one, the PoP gets its own. The token is as secret as the key of the PoP.',
     )
@@ -87,7 +88,7 @@ export function inviteCommand(command: Command, io: CommandIo): void {
         const token = (await readFile(path, 'utf8')).trim();
         io.stdout.write(`${options.json ? jsonText({ ...certificate, token, path, founded }) : token}\n`);
         report(
-          `The token is also in ${path}. Keep it secret. On ${pop.name}, run: presage start --join - < TOKEN`,
+          `The token is also in ${path}. Keep it secret. On ${pop.name}, run: sudo presage start --service --join - <<< TOKEN`,
         );
       }
     },
@@ -118,7 +119,10 @@ async function invite(operator: OperatorFiles, fields: PopFields, options: Invit
   for (const line of reform ? [...reform.text.split('\n'), ...reform.warnings] : []) report(line);
   const bootstrap = link.pops.filter((pop) => !pop.failure && pop.name !== name).flatMap(bootstrapOf);
   const wanted = { ...(old && fieldsIn(old)), ...fields, region };
-  return (await approveInAdvance(operator, [wanted], bootstrap.slice(0, BOOTSTRAP_MAX))).tokens;
+  const { tokens } = await approveInAdvance(operator, [wanted], bootstrap.slice(0, BOOTSTRAP_MAX));
+  for (const warning of await glueWarnings(operator, old, tokens[0]?.certificate))
+    report(`warning: ${warning}`);
+  return tokens;
 }
 
 /** Returns the address of a PoP that another machine is most likely to reach. */

@@ -1,6 +1,7 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { join, resolve } from 'node:path';
+import { existsSync } from 'node:fs';
+import { dirname, join, relative, resolve } from 'node:path';
 import { text as readAll } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import { stringify } from 'smol-toml';
@@ -13,12 +14,13 @@ import { checkExpiry, openToken, type Token } from '../../protocol/cluster/joini
 import { signRequest } from '../../protocol/cluster/joining/request.ts';
 import { renews } from '../../protocol/cluster/membership/certificate.ts';
 import { popIdOf } from '../../protocol/cluster/membership/pop-key.ts';
-import { PresageError } from '../../protocol/core/errors.ts';
-import { exists, type Membership, writePrivate } from '../cluster/files.ts';
+import { coded, PresageError } from '../../protocol/core/errors.ts';
+import { type Membership, writePrivate } from '../cluster/files.ts';
 import { type Config, loadConfig } from '../config/config.ts';
-import { CONFIG_FILE } from '../config/implied.ts';
+import { CONFIG_FILE, MEMBERSHIP_FOLDER, meansService, SERVICE } from '../config/implied.ts';
+import { bootstrapOf, filesOf, saveSettings } from '../p2p/joining/enrollment.ts';
 import { peerAddress } from '../p2p/joining/invitations.ts';
-import { PopDirectory, settingsFor } from '../p2p/joining/pop-directory.ts';
+import { FILES, filesIn, PopDirectory } from '../p2p/joining/pop-directory.ts';
 import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import {
   changesOf,
@@ -31,7 +33,7 @@ import { duration } from './daemon-options.ts';
 
 interface JoinOptions extends ServiceOptions {
   readonly name?: string;
-  readonly dir: string;
+  readonly dir?: string;
   readonly dataDir?: string;
   readonly listen?: readonly string[];
   readonly transfer?: string;
@@ -44,15 +46,18 @@ interface JoinOptions extends ServiceOptions {
 export function joinCommand(command: Command, io: CommandIo): void {
   command
     .description(
-      'Write the key, the documents and a configuration of this PoP. A token for a name needs nothing else. With another ' +
+      'Do the first half of `start --join`: put the key and the documents of this PoP into its data directory. A token for a name needs nothing else. With another ' +
         'token, request a certificate, and wait for `presage keys approve`; without --address, request the address from ' +
         'which this machine reaches the cluster. The same token again changes nothing, and a new one renews the certificate.',
     )
     .argument('<TOKEN>', 'Token from `presage invite` or `presage keys invite`; - for standard input')
     .option('--name <NAME>', 'Name of the PoP, unique in the cluster [the host name]');
   withService(command)
-    .option('--dir <DIR>', 'Directory for the key, the documents and presage.toml', '.')
-    .option('--data-dir <DIR>', 'Data directory of the daemon [DIR/.presage]')
+    .option(
+      '--dir <DIR>',
+      'Directory with presage.toml, or for a new one with the key and the documents beside it',
+    )
+    .option('--data-dir <DIR>', 'Data directory of the daemon [that of the service, or .presage]')
     .option(
       '--listen <HOST[:PORT]>',
       'Address for other PoPs (p2p.listen). May be repeated',
@@ -63,11 +68,7 @@ export function joinCommand(command: Command, io: CommandIo): void {
     .option('--force', 'Leave another cluster, or take the key in the token instead of the existing one')
     .option('--json', 'Print the result as JSON')
     .action(async (text: string, options: JoinOptions) => {
-      await run(
-        text === '-' ? await readAll(io.stdin) : text,
-        { ...options, dir: resolve(io.cwd, options.dir) },
-        io,
-      );
+      await run(text === '-' ? await readAll(io.stdin) : text, options, io);
     });
 }
 
@@ -78,41 +79,80 @@ interface Joined {
 }
 
 async function run(text: string, options: JoinOptions, io: CommandIo): Promise<void> {
-  const { dir, region, listen, transfer, force = false } = options;
+  const { region, listen, transfer, force = false } = options;
   const token = isApprovedToken(text) ? openApprovedToken(text) : openToken(text);
-  const directory = new PopDirectory(dir, token.cluster, force);
+  const { config, pop, files, isService } = findPlace(options, io);
+  const directory = new PopDirectory(files, token.cluster, force);
   const current = await directory.certificate();
   // Reports invalid options before the token is used, and provides the defaults of the daemon.
   const settings = loadConfig({ flags: { name: options.name ?? current?.name, region, listen, transfer } });
-  const dataDir = options.dataDir === undefined ? '.presage' : resolve(io.cwd, options.dataDir);
   const { membership, isNew } =
     'grant' in token
-      ? await joinApproved(token, directory, { ...options, dataDir: resolve(dir, dataDir) })
+      ? await joinApproved(token, directory, { ...options, dataDir: pop.dataDir })
       : await joinOnRequest(token, directory, settings, options, io);
   const certificate = membership.own;
   const previous =
     current?.pop === certificate.pop && current.name === certificate.name ? current : undefined;
 
-  const config = join(dir, CONFIG_FILE);
-  const { bootstrap } = 'grant' in token ? token : token.invitation;
-  const toml = stringify({ dataDir, ...settingsFor(membership, { bootstrap, listen, transfer }) });
-  const hasConfig = await exists(config);
-  if (!hasConfig) await writePrivate(config, toml);
-  else if (!previous)
+  const bootstrap = bootstrapOf(membership, 'grant' in token ? token : token.invitation);
+  const p2p = { ...(listen && { listen }), ...(transfer && { transfer }) };
+  const wasMember = pop.cluster.certificate !== undefined;
+  const isInDataDir = dirname(files.certificate) === join(pop.dataDir, MEMBERSHIP_FOLDER);
+  if (isInDataDir && (isNew || !wasMember)) await saveSettings(pop, bootstrap, { p2p });
+  // Scripts start the PoP with `--config presage.toml`, which must name the files whatever its data directory then is.
+  const near = (path: string) =>
+    path.startsWith(join(dirname(config), '/')) ? relative(dirname(config), path) : path;
+  const cluster = Object.fromEntries(Object.entries(files).map(([key, path]) => [key, near(path)]));
+  const toml = stringify({
+    dataDir: near(pop.dataDir),
+    ...(!isService && { cluster: { ...cluster, autoListen: 'on' }, p2p: { bootstrap, ...p2p } }),
+  });
+  const hasConfig = existsSync(config);
+  if (!hasConfig && !wasMember) await writePrivate(config, toml);
+  else if (!wasMember && !isInDataDir && !previous)
     io.stderr.write(`${config} exists and was not changed. It needs these settings:\n\n${toml}\n`);
 
-  let next = `Joined. Next, run: presage start --config ${config}`;
-  if (previous && hasConfig)
+  const changed = isNew || (!hasConfig && !wasMember);
+  let next = `Joined. Next, run: presage start ${isService ? '--service' : `--config ${config}`}`;
+  if (previous && (hasConfig || wasMember))
     next = isNew ? 'Renewed. Restart the PoP.' : 'Joined already; nothing was changed.';
   const result = {
     ...certificate,
-    changed: isNew || !hasConfig,
+    changed,
     changes: changesOf({ certificate, previous }),
-    config,
+    config: existsSync(config) ? config : join(pop.dataDir, MEMBERSHIP_FOLDER, CONFIG_FILE),
   };
   io.stdout.write(
     `${options.json ? jsonText(result) : `${printCertificate({ certificate, previous })}\n\n${next}`}\n`,
   );
+}
+
+/** Returns the configuration file of the PoP that joins, the settings that `start` would have now, and its files. */
+function findPlace(options: JoinOptions, io: CommandIo) {
+  const given = resolve(io.cwd, options.dir ?? '.');
+  const has = (name: string) => existsSync(join(given, name));
+  const isService = !options.dir && !has(CONFIG_FILE) && !has(FILES.key) && meansService(options, io);
+  const config = isService ? SERVICE.file : join(given, CONFIG_FILE);
+  const hasConfig = existsSync(config);
+  const named = options.dataDir ?? (io.env.PRESAGE_DATA_DIR || undefined);
+  const dataDir = named ?? (isService && !hasConfig ? SERVICE.dataDir : undefined);
+  const sources = {
+    // An https listener is valid only once there is a charter.
+    flags: { 'data-dir': dataDir && resolve(io.cwd, dataDir), http: 'off' },
+    cwd: config === SERVICE.file ? SERVICE.dataDir : given,
+  };
+  let pop = loadConfig(sources);
+  // Earlier releases have put the files into --dir, where scripts expect them.
+  let isInDir = has(FILES.key) || (options.dir !== undefined && !hasConfig);
+  try {
+    if (hasConfig) pop = loadConfig({ ...sources, file: config });
+  } catch (error) {
+    if (isService) throw error;
+    io.stderr.write(`warning: ${printable(coded(error).message)}\n`);
+    isInDir = true;
+  }
+  const files = isInDir && !pop.cluster.certificate ? filesIn(given) : filesOf(pop);
+  return { config, pop, files, isService };
 }
 
 async function joinApproved(

@@ -21,6 +21,7 @@ import {
   printCertificate,
   withCertificate,
 } from './certificate-options.ts';
+import { glueWarnings } from './glue.ts';
 import type { Common, Print } from './keys-output.ts';
 import { type ViaOptions, withVia } from './via.ts';
 
@@ -67,14 +68,14 @@ export function retireCommand(command: Command, print: Print): void {
     )
     .argument('<NAME...>', 'Names or peer ids')
     .action(async (names: string[], options: Common & ViaOptions) => {
-      const { result, text, warnings } = await reforming(
-        await openOperator(options.dir),
-        options,
-        async (reform) => {
-          const before = (await reform.previous())?.retired ?? [];
-          return enact(reform, await reform.sign(await find(reform, names, before)));
-        },
-      );
+      const operator = await openOperator(options.dir);
+      const { result, text, warnings } = await reforming(operator, options, async (reform) => {
+        const before = (await reform.previous())?.retired ?? [];
+        const leaving = await find(reform, names, before);
+        const outcome = await enact(reform, await reform.sign(leaving));
+        const glue = await Promise.all(leaving.map((one) => glueWarnings(operator, one)));
+        return { ...outcome, warnings: [...outcome.warnings, ...glue.flat()] };
+      });
       print(options, result, text, warnings);
     });
 }
@@ -109,7 +110,11 @@ export function replaceCommand(command: Command, print: Print): void {
           { pop: made.pop, key: made.keyPath, certificate: made.certificatePath, ...result },
           `${printCertificate({ ...made, previous })}\n${files}\n\n${text}\n` +
             `Start the new ${previous.name} with these files and an empty data directory. It joins by itself.`,
-          [...(await regionWarnings(operator, made.certificate.region)), ...warnings],
+          [
+            ...(await regionWarnings(operator, made.certificate.region)),
+            ...(await glueWarnings(operator, previous, made.certificate)),
+            ...warnings,
+          ],
         );
       });
     });

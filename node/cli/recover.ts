@@ -1,4 +1,6 @@
+import { join } from 'node:path';
 import type { Command } from 'commander';
+import { SOURCE_FILE } from '../cluster/issue.ts';
 import { createSuccessor } from '../cluster/recovery.ts';
 import { peerAddress } from '../p2p/joining/invitations.ts';
 import { inviteAgain } from '../p2p/joining/succession.ts';
@@ -10,8 +12,8 @@ import type { Common, Print } from './keys-output.ts';
 export function recoverCommand(command: Command, print: Print): void {
   command
     .description(
-      'Create a new operator.key in an empty --dir, sign the documents of the old cluster with it, and write a token ' +
-        'for each PoP. The PoPs keep their keys, caches and purges, and signed URLs stay valid.',
+      'Create a new operator.key in an empty --dir, sign the documents of the old cluster with it, and write charter.toml ' +
+        'and a token for each PoP. The PoPs keep their keys, caches and purges, and signed URLs stay valid.',
     )
     .argument('<FILE>', 'File that `presage export` has written on a PoP that you trust')
     .option(
@@ -31,7 +33,8 @@ export function recoverCommand(command: Command, print: Print): void {
         ),
         successor.wasStandalone
           ? 'Restart the PoP with the further option `--join TOKEN`.'
-          : 'On one PoP after the other, run `presage join - --force < TOKEN` in its directory, and restart it.',
+          : 'On one PoP after the other, run `presage join - --force < TOKEN`, and restart it.',
+        `Your sites are in ${join(options.dir, SOURCE_FILE)}.`,
       ];
       print(options, { genesis: operator.genesis, tokens }, lines.join('\n\n'), warnings);
     });

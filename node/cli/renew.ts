@@ -13,6 +13,7 @@ import {
   printCertificate,
   withCertificate,
 } from './certificate-options.ts';
+import { glueWarnings } from './glue.ts';
 import { type ViaOptions, withVia } from './via.ts';
 
 interface Options extends CertificateOptions, ViaOptions {
@@ -61,12 +62,14 @@ async function renewPop(operator: OperatorFiles, name: string, options: Options)
   const { link } = connection;
   const renewal = await install(operator, link, draft, options.out).finally(() => link?.close());
   const { certificate, delivered } = renewal;
-  const state = delivered ? `Delivered to ${name}.` : NOT_DELIVERED;
+  const needsRestart = changesOf(draft).some(({ field }) => field !== 'valid until');
+  const state = delivered ? `Delivered to ${name}.${needsRestart ? ' Restart it.' : ''}` : NOT_DELIVERED;
   return {
     result: { pop, certificate, changes: changesOf(draft), delivered },
     text: `${printCertificate(draft)}\ncertificate  ${certificate}\n${state}`,
     warnings: [
       ...(await regionWarnings(operator, draft.certificate.region)),
+      ...(await glueWarnings(operator, draft.previous, draft.certificate)),
       ...warningsOf(connection),
       ...failuresOf([renewal]),
     ],

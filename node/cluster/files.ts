@@ -1,5 +1,5 @@
 import { createPrivateKey, type KeyObject } from 'node:crypto';
-import { mkdir, open, readFile, rename, stat } from 'node:fs/promises';
+import { lchown, mkdir, open, readFile, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import * as v from 'valibot';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
@@ -160,13 +160,19 @@ export const exists = (path: string): Promise<boolean> =>
     () => false,
   );
 
-/** Writes a file atomically, with access for the owner only. Throws `STORE_IO`. */
+/**
+ * Writes a file atomically, with access for its owner only. That is the owner of its directory, so the user of the
+ * service can read what root writes for it. Throws `STORE_IO`.
+ */
 export async function writePrivate(path: string, text: string): Promise<void> {
   const draft = `${path}.new`;
   try {
-    await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-    const file = await open(draft, 'w', 0o600);
+    const owner = await ownerOf(dirname(path));
+    // The owner of the directory could have put a link there.
+    await rm(draft, { force: true });
+    const file = await open(draft, 'wx', 0o600);
     try {
+      if (owner) await file.chown(owner.uid, owner.gid).catch(() => undefined);
       await file.writeFile(text);
       await file.sync();
     } finally {
@@ -176,6 +182,18 @@ export async function writePrivate(path: string, text: string): Promise<void> {
   } catch (error) {
     throw new PresageError('STORE_IO', `cannot write ${path}: ${(error as Error).message}`, {}, error);
   }
+}
+
+/** Creates a directory for the owner of its parent, if it is missing. Returns its owner if root must hand files to it. */
+async function ownerOf(directory: string): Promise<{ uid: number; gid: number } | undefined> {
+  if (!(await exists(directory))) {
+    const owner = await ownerOf(dirname(directory));
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    // A container may deny root that right.
+    if (owner) await lchown(directory, owner.uid, owner.gid).catch(() => undefined);
+  }
+  const found = await stat(directory);
+  return process.getuid?.() === 0 && found.uid !== 0 ? found : undefined;
 }
 
 /** Like `writePrivate`, but leaves a file alone that has this text. */

@@ -1,13 +1,16 @@
 import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { revocationsIn, SURVEY_CALL } from '../../protocol/admin/operator/calls.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
-import { encodeCharter } from '../../protocol/cluster/charter/document.ts';
+import { draftOf, encodeCharter, openDraft } from '../../protocol/cluster/charter/document.ts';
 import { type Certificate, inspectCertificate } from '../../protocol/cluster/membership/certificate.ts';
 import { type Cluster, encodeCluster } from '../../protocol/cluster/membership/genesis.ts';
 import { retires, verifyMembers } from '../../protocol/cluster/membership/members.ts';
 import { issueRevocations } from '../../protocol/cluster/membership/revocation.ts';
 import { RevocationSet } from '../../protocol/cluster/membership/revocation-set.ts';
-import { PresageError } from '../../protocol/core/errors.ts';
+import { coded, PresageError } from '../../protocol/core/errors.ts';
+import { sourceOf } from './charter-source.ts';
+import { charterFromToml } from './charter-toml.ts';
 import {
   charterWithCluster,
   exists,
@@ -93,9 +96,40 @@ export async function createSuccessor(file: string, directory: string): Promise<
     const signed = encodeCharter(charter, operator.genesis, operator.key);
     await writePrivate(join(directory, CHARTER_FILE), toPem('CHARTER', signed));
   }
+  const restored = wasStandalone ? [] : await restoreSource(operator, charter);
   // Of several keys with one name, the last one counts.
   const byName = new Map(pops.map((pop) => [pop.certificate.name, pop]));
-  return { operator, pops: [...byName.values()], wasStandalone, warnings: signingWarnings(charter) };
+  return {
+    operator,
+    pops: [...byName.values()],
+    wasStandalone,
+    warnings: [...restored, ...signingWarnings(charter)],
+  };
+}
+
+/** Writes the charter as TOML, but overwrites no file. Returns warnings if `presage apply` would change anything with it. */
+async function restoreSource(operator: OperatorFiles, charter: Charter): Promise<string[]> {
+  const { directory, cluster, genesis, key } = operator;
+  const { toml, files } = sourceOf(charter);
+  const warnings: string[] = [];
+  for (const [name, text] of [...files, [SOURCE_FILE, toml] as const]) {
+    const path = join(directory, name);
+    if (!(await exists(path))) await writePrivate(path, text);
+    else if ((await readText(path, name)) !== text) warnings.push(`${path} exists, and was not changed`);
+  }
+  if (warnings.length > 0) return warnings;
+  const path = join(directory, SOURCE_FILE);
+  const preview = `\`presage apply ${path} --dry-run\` shows the difference`;
+  // An earlier release may have signed another version of a preset, or what this one refuses.
+  try {
+    const compiled = charterFromToml(toml, cluster.name, genesis, key, charter, directory, charter);
+    const signed = encodeCharter({ ...compiled, version: charter.version }, genesis, key);
+    return isDeepStrictEqual(openDraft(draftOf(signed)), charter)
+      ? []
+      : [`${path} differs from the signed charter: ${preview}`];
+  } catch (error) {
+    return [`${path} needs a correction before you apply it: ${coded(error).message}`];
+  }
 }
 
 const signingWarnings = ({ sites }: Charter): string[] =>

@@ -19,7 +19,7 @@ import { charterFromTable, siteSecret } from './charter-toml.ts';
 /** Cluster name in the genesis and the charter of a standalone PoP. */
 const CLUSTER = 'lone';
 /** Id of the site that the key `origin` stands for. */
-const DEFAULT_SITE = 'default';
+export const DEFAULT_SITE = 'default';
 
 /** The configuration keys from which the sites of a standalone PoP follow, besides `Config.tables`. */
 export const SITE_KEYS: readonly ConfigPath[] = [
@@ -82,7 +82,7 @@ export const previewCharter = (config: Config): Charter =>
  * refuses whatever is malformed.
  */
 export function standaloneTables(
-  { origin, preset, trial, domain, zone, acceptTerms, authority, http, tables }: Config,
+  { origin, originHost, preset, trial, domain, zone, acceptTerms, authority, http, tables }: Config,
   defaultsOf: (id: unknown) => object = () => ({}),
 ): Record<string, unknown> {
   const { sites = [] } = tables.values;
@@ -100,6 +100,7 @@ export function standaloneTables(
     id: DEFAULT_SITE,
     hosts: domain ?? ['*'],
     origin,
+    ...(originHost && { originHost }),
     ...(preset && { preset, ...(trial === 'on' && { trial: true }) }),
     ...(domain && { certificate: 'auto', httpsRedirect: true }),
     ...(zone && { zone }),

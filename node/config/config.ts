@@ -29,6 +29,10 @@ export interface ConfigSources {
   readonly env?: Readonly<Record<string, string | undefined>>;
   /** Base of relative paths in flags, variables and defaults. Defaults to the working directory. */
   readonly cwd?: string;
+  /** Defaults that follow from the certificate of the PoP. */
+  readonly implied?: Partial<Record<ConfigPath, unknown>> | undefined;
+  /** The origins in its charter. The PoP from which a cluster has grown may keep one as `origin`, without a warning. */
+  readonly origins?: readonly string[] | undefined;
 }
 
 export type ConfigOrigin = 'flag' | 'variable' | 'file' | 'default' | 'unset';
@@ -55,6 +59,8 @@ export interface Explained {
   readonly file: string | undefined;
   /** One line for each retired key that is set, and each value that may not mean what it says. */
   readonly warnings: readonly string[];
+  /** The keys whose values come from the certificate or from joining, and not from the operator. */
+  readonly unchosen: readonly ConfigPath[];
 }
 
 /** The variable from which `presage apply` reads a charter key. */
@@ -106,14 +112,16 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
   const problems: Problem[] = [];
   const values = new Map<ConfigPath, unknown>();
   const entries: ConfigEntry[] = [];
+  const unchosen: ConfigPath[] = [];
   for (const path of PATHS) {
     const spec = specOf(path);
     const isJoined = joined && pick(path, undefined, inputs).source === 'unset';
-    const { raw, source, from, base } = pick(
-      path,
-      impliedDefault(path, values) ?? spec.default,
-      isJoined ? joined : inputs,
-    );
+    const [ofSite, certified] = [impliedDefault(path, values), sources.implied?.[path]];
+    const picked = pick(path, ofSite ?? certified ?? spec.default, isJoined ? joined : inputs);
+    const { raw, source, base } = picked;
+    const isCertified = source === 'default' && ofSite === undefined && certified !== undefined;
+    const from = isCertified ? 'the certificate' : picked.from;
+    if (isCertified || (isJoined && source === 'file')) unchosen.push(path);
     let value: unknown;
     if (source !== 'unset') {
       try {
@@ -136,7 +144,10 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
   }
   if (problems.length > 0) throw invalid(problems);
   const fitted = fitTransfer(values, fitCaches(values, fitStorage(values, coverPasses(values, entries))));
-  const unused = joined ? [...(values.get('origin') ? ['origin'] : []), ...Object.keys(tables)] : [];
+  const origin = values.get('origin') as string | undefined;
+  const unused = joined
+    ? [...(origin && !sources.origins?.includes(origin) ? ['origin'] : []), ...Object.keys(tables)]
+    : [];
   if (unused.length > 0)
     warnings.push(
       `this PoP has joined a cluster, so its charter replaces ${unused.join(', ')}: change sites with \`presage apply\``,
@@ -149,7 +160,7 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
   };
   const wrong = contradictions(config);
   if (wrong.length > 0) throw invalid(wrong);
-  return { config, entries: fitted, sources, table, file, warnings };
+  return { config, entries: fitted, sources, table, file, warnings, unchosen };
 }
 
 type Inputs = Parameters<typeof pick>[2];
@@ -339,7 +350,7 @@ function contradictions(config: Config): readonly Problem[] {
       config.trial,
       'set preset too, or write `trial = true` in a table [[sites]] or in a rule',
     );
-  for (const key of config.origin === undefined ? (['preset', 'domain', 'zone'] as const) : [])
+  for (const key of config.origin === undefined ? (['originHost', 'preset', 'domain', 'zone'] as const) : [])
     if (config[key] !== undefined)
       report(key, config[key], 'set origin too, or move it into a table [[sites]]');
   const hasAcme = config.acceptTerms === 'on' || 'acme' in config.tables.values;

@@ -1,4 +1,6 @@
+import { existsSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
+import { dirname, resolve } from 'node:path';
 import type { ConfigPath } from './keys.ts';
 import { isLoopback, printEndpoint } from './units.ts';
 
@@ -9,9 +11,22 @@ import { isLoopback, printEndpoint } from './units.ts';
 export const MEMBERSHIP_FOLDER = 'cluster';
 export const CONFIG_FILE = 'presage.toml';
 
+/** What the systemd unit uses. */
+export const SERVICE = { user: 'presage', file: '/etc/presage/presage.toml', dataDir: '/var/lib/presage' };
+
+/** Whether a command means the PoP of the service: the machine has one, and the command has no other. */
+export function meansService(
+  { config, dataDir }: { readonly config?: unknown; readonly dataDir?: unknown },
+  { env, cwd }: { readonly env: Readonly<Record<string, string | undefined>>; readonly cwd: string },
+): boolean {
+  const isNamed = config ?? dataDir ?? (env.PRESAGE_CONFIG || env.PRESAGE_DATA_DIR);
+  return !isNamed && !existsSync(resolve(cwd, '.presage')) && existsSync(dirname(SERVICE.file));
+}
+
 /** The keys that describe the site `default` of a standalone PoP. In a cluster, the charter does that. */
 export const DEFAULT_SITE_KEYS = [
   'origin',
+  'originHost',
   'preset',
   'trial',
   'domain',
@@ -26,15 +41,18 @@ const interfaces = () => Object.values(networkInterfaces()).flatMap((list = []) 
 export const isOwnAddress = (host: string): boolean =>
   isLoopback({ host, port: 0 }) || interfaces().some(({ address }) => address === host);
 
+/** Returns the IPv4 addresses at which other machines, or a NAT, reach this one. */
+export const outerAddresses = (): string[] =>
+  interfaces().flatMap(({ internal, family, address }) => (internal || family !== 'IPv4' ? [] : address));
+
 /**
  * Returns where to listen for DNS queries to these public addresses. A local resolver often has port 53 on a loopback
  * address, which rules out the wildcard.
  */
 export function dnsListeners(addresses: readonly string[], port: number): string[] {
-  const behindNat = interfaces().flatMap(({ internal, family, address }) =>
-    internal || family !== 'IPv4' ? [] : address,
-  );
-  const hosts = [addresses.filter(isOwnAddress), behindNat].find(({ length }) => length > 0) ?? ['0.0.0.0'];
+  const hosts = [addresses.filter(isOwnAddress), outerAddresses()].find(({ length }) => length > 0) ?? [
+    '0.0.0.0',
+  ];
   return hosts.map((host) => printEndpoint({ host, port }));
 }
 

@@ -53,6 +53,10 @@ export const KEYS = {
     KINDS.url,
     'Origin for all host names, such as https://origin.example.net. Only without a charter.',
   ),
+  originHost: optional(
+    KINDS.host,
+    'Host header for origin, such as origin.example.net. By default that of the client, which an origin with virtual hosts may not know.',
+  ),
   preset: optional(
     KINDS.name,
     'Rules for the software behind origin, such as wordpress, static, apt, npm or hls. `presage rules --preset NAME` prints them.',
@@ -337,6 +341,11 @@ export const KEYS = {
   'cluster.revocations': optional(
     KINDS.path,
     'Signed revocations from `presage keys revoke`; by default revocations.pem beside the charter, if it exists. SIGHUP reloads them.',
+  ),
+  'cluster.autoListen': key(
+    KINDS.toggle,
+    'off',
+    'Whether http.listen, dns.listen and p2p.announce default to the addresses and ports in the certificate, also behind NAT. Joining sets it.',
   ),
   'cluster.location': optional(
     KINDS.name,

@@ -64,6 +64,12 @@ const parseName = (raw: unknown): string => {
   return value;
 };
 
+const parseHost = (raw: unknown): string => {
+  const value = text(raw);
+  if (!/^[\w.:[\]$-]{1,253}$/.test(value)) throw new Error('expected a host name such as origin.example.net');
+  return value;
+};
+
 const parseUrl = (raw: unknown): string => {
   const value = text(raw);
   const url = URL.canParse(value) ? new URL(value) : undefined;
@@ -162,6 +168,7 @@ const oneOf = <const T extends string>(...choices: readonly T[]): Kind<T> =>
 
 export const KINDS = {
   name: kind('NAME', parseName, plain),
+  host: kind('HOST', parseHost, plain),
   region: kind<RegionId>('REGION', parseRegion, plain),
   url: kind<string>('URL', parseUrl, plain),
   urls: listOf('URL', parseUrl),

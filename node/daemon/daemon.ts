@@ -12,7 +12,7 @@ import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Random } from '../../protocol/core/ports/random.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import type { Problem } from '../../protocol/core/problems.ts';
-import { lacksOf } from '../../protocol/core/problems.ts';
+import { lacksOf, printProblem } from '../../protocol/core/problems.ts';
 import { Clocks } from '../admin/monitor/clocks.ts';
 import { Incidents } from '../admin/monitor/incidents.ts';
 import { Measurements } from '../admin/monitor/measurements.ts';
@@ -50,6 +50,7 @@ import { sampleGauges } from './gauges.ts';
 import { openHistory } from './history.ts';
 import { openHttp, serveUntilQuiet } from './http.ts';
 import { startHttpThreads } from './http-threads.ts';
+import { withoutUnbindable } from './implied-listeners.ts';
 import { KeptSockets } from './kept-sockets.ts';
 import { explainListenError, isPortTaken } from './listen-error.ts';
 import { isOfEarlierRelease, refuseNewer } from './migrations/formats.ts';
@@ -138,21 +139,23 @@ export async function openDaemon(config: Config, deps: DaemonDeps): Promise<Daem
   }
 }
 
-async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: OnClose) {
+async function build(wanted: Config, deps: DaemonDeps, clock: Clock, onClose: OnClose) {
   const { log, metrics, events, explained, failed } = deps;
   const startedAt = clock.now();
   const random: Random = { float: Math.random, uint32: () => randomInt(2 ** 32) };
-  const demand = demandClock(clock, { offsetMs: config.clock.offset, speed: config.clock.speed });
+  const demand = demandClock(clock, { offsetMs: wanted.clock.offset, speed: wanted.clock.speed });
   const world = { clock, demand, random, log, metrics, events };
 
-  checkCombinations(config);
-  await checkOpenFiles(config, world);
+  checkCombinations(wanted);
+  await checkOpenFiles(wanted, world);
   const sockets = await KeptSockets.open(process.env, log);
+  const { config, problems: closed } = await withoutUnbindable(explained, sockets);
   await refuseNewer(config.dataDir);
   const isUpgrade = await isOfEarlierRelease(config.dataDir);
   const database = await openDatabase(config, world);
   onClose('database', () => database.close());
-  if (isUpgrade) await preflight(explained, sockets, world);
+  if (isUpgrade) await preflight({ ...explained, config }, sockets, world);
+  for (const one of closed) log.error(printProblem(one));
   const format = await checkFormat(config.dataDir, database, world);
   const loaded = await loadIdentity(config, clock.now());
   if (format === 'old') await migrate(config, loaded, database, world);
@@ -193,7 +196,10 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   );
   let httpProblems = (): readonly Problem[] => [];
   // A file that cannot be parsed fails both reloads.
-  const reloadProblems = () => (siteFile?.problems.length ? siteFile.problems : httpProblems());
+  const reloadProblems = () => [
+    ...closed,
+    ...(siteFile?.problems.length ? siteFile.problems : httpProblems()),
+  ];
   followDrains(pop, world, onClose);
   metrics.onRead(() => metrics.gauge('draining', pop.drains.of(identity.self) ? 1 : 0));
   const purgeLog = await openPurgeLog(pop, world, onClose);

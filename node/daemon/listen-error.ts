@@ -2,11 +2,14 @@ import { PresageError } from '../../protocol/core/errors.ts';
 import type { ConfigEntry } from '../config/config.ts';
 import { flagOf, specOf } from '../config/keys.ts';
 
-const CAUSES: Readonly<Record<string, string>> = {
-  EADDRINUSE: 'another program uses it. Stop that program, or choose another port',
-  EACCES: 'ports below 1024 need a privilege. Grant CAP_NET_BIND_SERVICE, or choose a higher port',
-  EADDRNOTAVAIL: 'this machine does not have that address. Choose one that it has',
+const CAUSES: Readonly<Record<string, readonly [why: string, remedy: string]>> = {
+  EADDRINUSE: ['another program uses it', 'stop that program, or choose another port'],
+  EACCES: ['ports below 1024 need a privilege', 'grant CAP_NET_BIND_SERVICE, or choose a higher port'],
+  EADDRNOTAVAIL: ['this machine does not have that address', 'choose one that it has'],
 };
+
+/** Returns why an address cannot be bound, given the system's error code, and what to do. */
+export const causeOf = (code: string) => CAUSES[code] ?? ([code, 'choose another address'] as const);
 
 /** Node's message. It is the only part of an error that survives both libp2p and worker threads. */
 const MESSAGE = /(?:listen|bind) (E[A-Z]+)\b.*?(\S+):(\d+)$/m;
@@ -23,7 +26,8 @@ export function explainListenError(error: unknown, entries: readonly ConfigEntry
     .filter(({ key }) => key === 'p2p.listen' || specOf(key).kind.placeholder === 'HOST:PORT')
     .filter(({ value }) => new RegExp(`(?::|/tcp/)${port}(?:$|[,/ ])`).test(value ?? ''))
     .map(({ key }) => `${key} (--${flagOf(key)})`);
-  const cause = CAUSES[code] ?? `${code}. Choose another address`;
+  const [why, remedy] = causeOf(code);
+  const cause = `${why}. ${remedy.replace(/^./, (letter) => letter.toUpperCase())}`;
   const where = settings.length > 0 ? ` in ${settings.join(' or ')}` : '';
   return new PresageError(
     'CONFIG_INVALID',

@@ -21,19 +21,22 @@ export interface Listener extends Endpoint {
   readonly protocol: Protocol;
 }
 
-/** Binds all configured ports for a moment. Returns each with the system's error, if there was one. */
-export async function tryPorts(config: Config): Promise<(readonly [Listener, error: unknown])[]> {
+/** Binds the ports of these keys for a moment. Returns each with the system's error, if there was one. */
+export async function tryPorts(
+  config: Config,
+  keys = PATHS,
+): Promise<(readonly [Listener, error: unknown])[]> {
   const tried: (readonly [Listener, unknown])[] = [];
   // Ports stay bound until the end, which reveals two settings with the same port.
   const bound = new AbortController();
   setMaxListeners(0, bound.signal);
-  for (const listener of listenersOf(config))
+  for (const listener of listenersOf(config, keys))
     tried.push([listener, await bind(listener, config, bound.signal).catch((error: unknown) => error)]);
   bound.abort();
   return tried;
 }
 
-function listenersOf(config: Config): Listener[] {
+function listenersOf(config: Config, keys: readonly ConfigPath[]): Listener[] {
   const endpointsOf = (key: ConfigPath): readonly Endpoint[] => {
     if (key.startsWith('p2p.') && config.cluster.certificate === undefined) return [];
     if (key === 'p2p.listen') return config.p2p.listen.map(endpointOf);
@@ -42,7 +45,7 @@ function listenersOf(config: Config): Listener[] {
     const value = key.split('.').reduce<unknown>((section, name) => Object(section)[name], config);
     return [value ?? []].flat() as Endpoint[];
   };
-  return PATHS.flatMap((key) =>
+  return keys.flatMap((key) =>
     endpointsOf(key).flatMap((endpoint) =>
       (PROTOCOLS[key] ?? ['TCP']).map((protocol) => ({ ...endpoint, key, protocol })),
     ),

@@ -233,8 +233,9 @@ export class OwnRouting {
     if (own.includes(host)) return [host];
     if (host === '::') return own;
     const isBehindNat = isIPv4(host) && rangeOf(host) === 'private';
+    const isInner = (address: string) => ['private', 'loopback'].includes(rangeOf(address));
     return own.filter(
-      (address) => isIPv4(address) && (host === '0.0.0.0' || (isBehindNat && rangeOf(address) === 'unicast')),
+      (address) => isIPv4(address) && (host === '0.0.0.0' || (isBehindNat && !isInner(address))),
     );
   }
 }

@@ -141,6 +141,11 @@ const KINDS = {
     meaning: 'The last reload of the sites, listeners or certificate files has failed.',
     hasOneColon: true,
   },
+  LISTENER_CLOSED: {
+    meaning: 'An address that follows from the certificate could not be bound at the start.',
+    subject: 'key and address',
+    effect: 'Clients cannot reach this PoP there.',
+  },
   SECRET_UNUSABLE: { meaning: 'A secret is missing, unreadable or malformed.', subject: 'secret' },
   SECRET_REFUSED: { meaning: 'An origin refuses a secret.', subject: 'secret' },
   ORIGIN_SKIPPED: { meaning: 'One of several origins fails.', subject: 'origin' },

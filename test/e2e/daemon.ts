@@ -8,6 +8,8 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 
 const root = resolve(import.meta.dirname, '../..');
+/** The script that daemons run: the sources, or the bundle of the package with `npm run test:bundle`. */
+export const PROGRAM = resolve(root, process.env.TEST_PROGRAM ?? 'node/presage.ts');
 
 /** Running daemons, which are killed when the test process exits. */
 const running = new Set<ChildProcess>();
@@ -48,7 +50,7 @@ export async function startDaemon(
     program,
     [
       ...args,
-      'node/presage.ts',
+      PROGRAM,
       'start',
       '--data-dir',
       dataDir,

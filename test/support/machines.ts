@@ -39,6 +39,23 @@ export class Machines {
     return machines;
   }
 
+  /** Puts a machine behind the machine `router`, which translates between its own address and a private one. */
+  async addBehindNat(name: string, router: string): Promise<void> {
+    const pid = await this.#add(name);
+    const cable = `ip link add inside up type veth peer name eth0 netns ${pid}`;
+    execFileSync('nsenter', [`--target=${this.#holders.get(router)?.pid}`, '--net', ...cable.split(' ')]);
+    const rules = `table ip nat {
+      chain in { type nat hook prerouting priority dstnat; iifname eth0 dnat to 10.0.0.2; }
+      chain out { type nat hook postrouting priority srcnat; oifname eth0 masquerade; }
+    }`;
+    this.setUp(
+      router,
+      `ip address add 10.0.0.1/24 dev inside; echo 1 > /proc/sys/net/ipv4/ip_forward; nft '${rules}'`,
+    );
+    this.setUp(name, 'ip link set lo up; ip address add 10.0.0.2/24 dev eth0; ip link set eth0 up');
+    this.setUp(name, 'ip route add default via 10.0.0.1');
+  }
+
   /** Runs a shell script on a machine. Throws if it fails. */
   setUp(name: string, script: string): void {
     execFileSync('nsenter', [...this.#enter(name), 'sh', '-ec', script]);

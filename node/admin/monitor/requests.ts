@@ -88,7 +88,10 @@ export class RequestViews {
   readonly #ownTail = ({ id, filter }: TailRequest, peer?: PopId): TailReport => {
     const { clock, edge } = this.#parts;
     const order = { id: `${peer ?? ''} ${id}`, filter, shown: peer && this.#sitesShownTo(peer) };
-    return edge.core.seen.tails.read(order, clock.monotonic());
+    const report = edge.core.seen.tails.read(order, clock.monotonic());
+    // HTTP threads learn of a tail when they report, which a quiet one does rarely.
+    if (report.isNew) void edge.listeners.threads?.();
+    return report;
   };
 
   /** Of a request for no site, only the host is kept. */

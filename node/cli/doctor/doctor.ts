@@ -41,7 +41,7 @@ export async function diagnose(
   };
   const charter = await load('charter', readCharter());
   const daemon = await load('daemon', queryDaemon(config.dataDir));
-  const origins = probeOrigins(charter?.sites ?? []);
+  const origins = probeOrigins(charter?.sites ?? [], config);
   // Without the daemon, the addresses of the other PoPs are unknown.
   const addresses = membership &&
     daemon && [

@@ -5,7 +5,10 @@ import { isIP } from 'node:net';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { OWN_HOST } from '../../../protocol/cluster/charter/origin-settings.ts';
 import { type Route, routesOf } from '../../../protocol/sites/origins.ts';
+import { DEFAULT_SITE, standaloneAddresses } from '../../cluster/standalone.ts';
 import type { Config } from '../../config/config.ts';
+import { tcpListeners } from '../../config/listeners.ts';
+import { printEndpoint } from '../../config/units.ts';
 import { Secrets, secretsDirectory } from '../../http/origins/secrets.ts';
 import {
   type Finding,
@@ -20,6 +23,7 @@ import {
 
 export interface OriginProbe {
   readonly finding: Finding;
+  readonly status?: number;
   /** Smallest clock skew that explains the origin's `Date`, ms. Positive if the local clock is ahead. */
   readonly skewMs?: number;
 }
@@ -27,19 +31,47 @@ export interface OriginProbe {
 interface Target extends Pick<Route, 'originTls'> {
   readonly origin: string;
   readonly host: string;
+  /** How the operator gives the origin its own name as `Host`. */
+  readonly setting: string;
 }
 
-/** Requests the root of each origin once, with the host name of one of its sites, and without credentials. */
-export const probeOrigins = (sites: readonly Site[]): Promise<OriginProbe[]> =>
-  mapConcurrently([...new Map(sites.flatMap(targetsOf).map((one) => [one.origin, one])).values()], probe);
+/** Requests the root of each origin, with the `Host` that clients of one of its sites cause, and without credentials. */
+export function probeOrigins(sites: readonly Site[], config: Config): Promise<OriginProbe[]> {
+  const targets = sites.flatMap((site) => targetsOf(site, config));
+  return mapConcurrently([...new Map(targets.map((one) => [one.origin, one])).values()], probeWithHost);
+}
 
-const targetsOf = (site: Site): Target[] =>
+const targetsOf = (site: Site, config: Config): Target[] =>
   routesOf(site).flatMap((route) =>
     route.origin.map((origin) => {
-      const named = route.originHost ?? site.hosts.find((name) => !name.includes('*')) ?? OWN_HOST;
-      return { ...route, origin, host: named === OWN_HOST ? new URL(origin).host : named };
+      const named = route.originHost ?? site.hosts.find((name) => !name.includes('*')) ?? ownHost(config);
+      const isOfFlag = config.origin !== undefined && site.id === DEFAULT_SITE;
+      const setting = isOfFlag
+        ? `--origin-host ${new URL(origin).host}`
+        : `originHost = "${OWN_HOST}" to the site ${site.id}`;
+      return { ...route, origin, host: named === OWN_HOST ? new URL(origin).host : named, setting };
     }),
   );
+
+/** Returns the `Host` of a client that uses the address of this PoP, as is usual while a site has no host names. */
+function ownHost(config: Config): string {
+  const [listener] = tcpListeners(config.http);
+  if (!listener) return OWN_HOST;
+  const [host = '127.0.0.1'] = standaloneAddresses(config);
+  return new URL(`${listener.secure ? 'https' : 'http'}://${printEndpoint({ ...listener, host })}`).host;
+}
+
+/** Finds an origin with virtual hosts that does not know the name of the site, but only its own. */
+async function probeWithHost(target: Target): Promise<OriginProbe> {
+  const { origin, host, setting } = target;
+  const own = new URL(origin).host;
+  const found = await probe(target);
+  if (host === own || (found.status ?? 0) < 400) return found;
+  const { status } = await probe({ ...target, host: own });
+  if (status === undefined || status >= 400) return found;
+  const message = `${origin} responds with ${found.status} to the \`Host: ${host}\` of clients, but with ${status} to its own name`;
+  return { ...found, finding: warning(message, `Add ${setting}, or make the origin accept that name.`) };
+}
 
 /** Checks the files with credentials for origins. A running daemon checks them itself, as its directory may differ. */
 export const checkSecrets = (sites: readonly Site[], config: Config): Finding[] =>
@@ -69,9 +101,10 @@ async function probe({ origin, host, originTls }: Target): Promise<OriginProbe> 
         : warning(message, `Repeat it with ${command}, and read the log of the origin.`);
     // A response from a cache may have an old date.
     const date = headers.age === undefined ? Date.parse(headers.date ?? '') : Number.NaN;
-    if (Number.isNaN(date)) return { finding };
+    if (Number.isNaN(date)) return { finding, status: statusCode };
     // `Date` is rounded down to a second, and was set at some time between request and response.
-    return { finding, skewMs: Math.max(0, sentAt - 1000 - date) + Math.min(0, Date.now() - date) };
+    const skewMs = Math.max(0, sentAt - 1000 - date) + Math.min(0, Date.now() - date);
+    return { finding, status: statusCode, skewMs };
   } catch (error) {
     const remedy = `Check the URL, firewall and TLS certificate of the origin with ${command}.`;
     return { finding: failure(`${origin}: ${reasonOf(error)}`, remedy) };

@@ -23,6 +23,13 @@ export interface ZonePop {
   readonly deniesNames?: boolean;
 }
 
+/** Returns the name of a PoP as a name server, relative to the apex. */
+export const serverNameOf = (pop: string): string =>
+  `${pop
+    .toLowerCase()
+    .replace(/[^a-z0-9]+/g, '-')
+    .slice(0, 63)}.ns`;
+
 /** Lists the PoPs that answer on port 53, from as many regions as possible. Their health does not matter. */
 export function nameServersOf(members: readonly ZonePop[]): NameServer[] {
   // Port 53 is the default of a certificate, so that alone does not show that the cluster uses it.
@@ -31,12 +38,8 @@ export function nameServersOf(members: readonly ZonePop[]): NameServer[] {
   const pops = members
     .map(({ certificate, reported }) => {
       const all = addressesOf(certificate);
-      const label = certificate.name
-        .toLowerCase()
-        .replace(/[^a-z0-9]+/g, '-')
-        .slice(0, 63);
       return {
-        name: `${label}.ns`,
+        name: serverNameOf(certificate.name),
         region: certificate.region,
         all,
         open: all.filter((address) => reported?.includes(address) ?? certificate.ports?.dns === DNS_PORT),

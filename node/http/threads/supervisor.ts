@@ -10,7 +10,9 @@ import { RequestLogReplay } from './request-log.ts';
 import type { HttpWorker, WorkerData, WorkerReport, WorkerSettings } from './worker.ts';
 
 const HEAP_MB = 1_024;
+/** Interval of a thread's reports while it has requests, and while it has none, real ms. A request ends the longer wait. */
 const REPORT_MS = 100;
+const QUIET_MS = 2_000;
 /** A thread that misses this many reports in a row is replaced, because it still gets its share of new connections. */
 const MISSED_REPORTS_MAX = 300;
 /** Delay before a thread that died is replaced, real ms. */
@@ -32,6 +34,7 @@ export class ThreadSupervisor {
   #isRunning = true;
   #isClosing = false;
   #missedReports = 0;
+  #isResting = false;
   #cancelTimer: (() => void) | undefined;
 
   constructor(number: number, settings: WorkerSettings, deps: CopySenderDeps) {
@@ -75,7 +78,9 @@ export class ThreadSupervisor {
       worker.report(memory?.spareBytes ?? Number.POSITIVE_INFINITY, tails),
     );
     this.#missedReports = 0;
-    if (report) this.#count(report);
+    if (!report) return;
+    this.#count(report);
+    if (report.isQuiet && !this.#isClosing) this.#rest();
   }
 
   /** Stops listening, and waits until the last connection has closed. The thread is no longer replaced. */
@@ -139,13 +144,31 @@ export class ThreadSupervisor {
   }
 
   /** Counts intervals instead of time, so that a pause of the whole process does not look like a stuck thread. */
-  #scheduleReport(): void {
-    this.#cancelTimer = this.#deps.edge.context.deps.clock.after(REPORT_MS, () => {
+  #scheduleReport(delayMs = REPORT_MS): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = this.#deps.edge.context.deps.clock.after(delayMs, () => {
       this.#scheduleReport();
       this.#missedReports += 1;
       if (this.#missedReports === 1) void this.collect();
       else if (this.#missedReports === MISSED_REPORTS_MAX) this.#fail('it does not respond');
     });
+  }
+
+  /** Leaves a thread without requests alone until it gets one. Each report wakes two threads. */
+  #rest(): void {
+    this.#scheduleReport(QUIET_MS);
+    if (this.#isResting) return;
+    this.#isResting = true;
+    this.#thread.remote
+      .requested()
+      .then(
+        // The thread may still have an old figure for the spare memory.
+        () => this.#scheduleReport(0),
+        () => undefined,
+      )
+      .finally(() => {
+        this.#isResting = false;
+      });
   }
 
   #count(report: WorkerReport): void {

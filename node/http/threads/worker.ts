@@ -46,7 +46,7 @@ import { handleInThread, type ThreadParts } from './thread-path.ts';
 
 /** Maximum share of time for forced garbage collections while memory is short. */
 const COLLECTING_SHARE = 0.02;
-/** Interval at which files are closed that nobody reads, real ms. One that was evicted takes space until then. */
+/** Least interval at which files are closed that nobody reads, real ms. One that was evicted takes space until then. */
 const CLOSE_MS = 1_000;
 /** The main thread locates clients when it counts their hits. */
 const NO_REGION = '' as RegionId;
@@ -91,6 +91,8 @@ export interface WorkerReport extends ThreadReport {
   /** See `Passes.returned`. */
   readonly returned: readonly Key16[];
   readonly relayed: number;
+  /** Whether no request has begun, and none is in progress. */
+  readonly isQuiet: boolean;
   /** Time in which the event loop was busy, and all time, ms. */
   readonly busyMs: number;
   readonly elapsedMs: number;
@@ -110,8 +112,12 @@ export class HttpWorker {
   readonly #tapped = new BatchingSink();
   readonly #parts: ThreadParts;
   readonly #listeners: Listeners;
+  readonly #view: StoreView | undefined;
   #loop = performance.eventLoopUtilization();
   #collectAt = 0;
+  #closeAt = 0;
+  #isQuiet = true;
+  #onRequest: (() => void) | undefined;
 
   constructor(data: WorkerData) {
     const { metrics, log } = this.#records;
@@ -119,7 +125,7 @@ export class HttpWorker {
     const changes = new ChangeCounters(data.changes);
     const copies = new ThreadCache(data.copyBytes, changes);
     const view = store && new StoreView(store, data.copyBytes / 2, data.connections.rows.length);
-    setInterval(() => view?.blobs.closeIdle(), CLOSE_MS).unref();
+    this.#view = view;
     const context = hitContext(data, copies, view);
     const clients = new Clients(
       () => NO_REGION,
@@ -187,8 +193,14 @@ export class HttpWorker {
       shared: countsOf(data.connections, data.number),
       isFront: (address) => clients.isFront(address),
       // With a full log, clients wait for the main thread, so that no hit goes uncounted.
-      receive: (head, socket) => (requests.isFull ? undefined : receive(parts, head, socket)),
-      handle: (message, response) => handleInThread(parts, { message, response }),
+      receive: (head, socket) => {
+        this.#wake();
+        return requests.isFull ? undefined : receive(parts, head, socket);
+      },
+      handle: (message, response) => {
+        this.#wake();
+        return handleInThread(parts, { message, response });
+      },
       refused(code) {
         if (code === 'HTTP_TOO_LARGE') metrics.count('limit_rejected_total', { limit: 'request.head' });
         metrics.count('edge_refused_total', { code });
@@ -214,6 +226,17 @@ export class HttpWorker {
     return this.#listeners.close(Number.POSITIVE_INFINITY);
   }
 
+  /** Resolves once a request has begun since the last report. */
+  async requested(): Promise<void> {
+    if (this.#isQuiet) await new Promise<void>((resolve) => { this.#onRequest = resolve; });
+  }
+
+  #wake(): void {
+    this.#isQuiet = false;
+    this.#onRequest?.();
+    this.#onRequest = undefined;
+  }
+
   /** @param spareBytes see `Memory` */
   report(spareBytes: number, tails: readonly TailOrder[]): WorkerReport {
     this.#memory.spareBytes = spareBytes;
@@ -222,6 +245,12 @@ export class HttpWorker {
       abortStalled(exchanges.inProgress, this.#memory.limit);
       this.#collect();
     }
+    if (clock.monotonic() >= this.#closeAt) {
+      this.#closeAt = clock.monotonic() + CLOSE_MS;
+      this.#view?.blobs.closeIdle();
+    }
+    const isQuiet = this.#isQuiet && this.#listeners.unfinished() === 0;
+    this.#isQuiet = true;
     const { active, idle } = performance.eventLoopUtilization(this.#loop);
     this.#loop = performance.eventLoopUtilization();
     const relayed = relay.requests;
@@ -235,6 +264,7 @@ export class HttpWorker {
       tapped: this.#tapped.exchange(tails),
       returned,
       relayed,
+      isQuiet,
       busyMs: active,
       elapsedMs: active + idle,
     };

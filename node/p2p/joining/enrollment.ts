@@ -1,5 +1,4 @@
-import { isIP } from 'node:net';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { text as readAll } from 'node:stream/consumers';
 import { stringify } from 'smol-toml';
 import {
@@ -8,14 +7,25 @@ import {
   openApprovedToken,
 } from '../../../protocol/cluster/joining/approved-token.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
-import { exists, readCertificate, readText, writePrivate } from '../../cluster/files.ts';
+import { exists, type Membership, readCertificate, readText, writeChanged } from '../../cluster/files.ts';
 import { STANDALONE_KEY } from '../../cluster/identity.ts';
-import { isWildcard } from '../../cluster/standalone.ts';
 import type { Config } from '../../config/config.ts';
-import { CONFIG_FILE, isOwnAddress, MEMBERSHIP_FOLDER } from '../../config/implied.ts';
-import { endpointOf } from '../../config/transfer.ts';
+import { CONFIG_FILE, MEMBERSHIP_FOLDER } from '../../config/implied.ts';
+import { type ListenEntry, printListener } from '../../config/listeners.ts';
+import { readToml } from '../../config/toml.ts';
+import { isLoopback } from '../../config/units.ts';
 import type { CommandIo } from '../../platform/terminal.ts';
-import { PopDirectory, settingsFor } from './pop-directory.ts';
+import { FILES, filesIn, PopDirectory, type PopFiles } from './pop-directory.ts';
+
+// A PoP joins in the same way for `presage join`, for `start --join`, and when it founds a cluster. Its key and documents
+// go into the folder `cluster` of its data directory. The presage.toml there comes last, and makes it a member from its
+// next start on. That file has only what the PoP cannot find out again: see `implied-settings.ts`.
+
+/** Returns the files that a configuration names, or else those of a PoP that joins with this data directory. */
+export function filesOf({ dataDir, cluster: { key, certificate, charter, founders } }: Config): PopFiles {
+  if (!key || !certificate || !charter) return filesIn(join(dataDir, MEMBERSHIP_FOLDER));
+  return { key, certificate, charter, founders: founders ?? filesIn(dirname(charter)).founders };
+}
 
 /** Does the work of `start --join`. `given` is a token, its file, or `-` for stdin. A PoP that has joined needs neither again. */
 export async function joinAtStart(
@@ -36,26 +46,53 @@ export async function joinAtStart(
   const token = openApprovedToken(text);
   if (!certificate) return enroll(token, config);
   const own = await readCertificate(certificate);
-  if (own.pop === token.own.pop && own.genesis === token.own.genesis) return;
+  const isSameKey = own.pop === token.own.pop;
+  // The command of a PoP can keep its first token, also after `keys recover` has moved the PoP to a new cluster.
+  if (isSameKey && (own.genesis === token.own.genesis || own.notBefore > token.own.notBefore)) return;
   throw new PresageError('JOIN_TOKEN', `--join: this PoP has joined as ${own.name} with another token`, {
-    remedy: `Omit --join. To become the new ${token.own.name}, start with an empty --data-dir.`,
+    remedy: isSameKey
+      ? 'After `presage keys recover`, give the token to `presage join - --force`, and omit --join.'
+      : `Omit --join. To become the new ${token.own.name}, start with an empty --data-dir.`,
   });
 }
 
-/** Makes a data directory that of a member, from its next start on. The settings come last, and decide that. */
-export async function enroll(token: ApprovedToken, { dataDir, p2p }: Config): Promise<void> {
-  const folder = join(dataDir, MEMBERSHIP_FOLDER);
-  const directory = new PopDirectory(folder, token.cluster, true);
-  const wasStandalone = await exists(join(dataDir, STANDALONE_KEY));
-  const membership = await directory.redeem(token, dataDir);
-  const addresses = [...token.own.addressesV4, ...token.own.addressesV6];
-  const [listener] = p2p.listen.map(endpointOf);
-  const isBehindNat = listener && isWildcard(listener.host) && !addresses.every(isOwnAddress);
-  const announce = isBehindNat
-    ? addresses.map((host) => `/ip${isIP(host)}/${host}/tcp/${listener.port}`)
-    : undefined;
-  const { http, dns, ...settings } = settingsFor(membership, { bootstrap: token.bootstrap, announce });
-  // The certificate of the PoP from which the cluster has grown describes the listeners that it has.
-  const listeners = wasStandalone && !token.key ? {} : { http, dns };
-  await writePrivate(join(folder, CONFIG_FILE), stringify({ ...settings, ...listeners }));
+/** Makes a data directory that of a member, from its next start on. */
+export async function enroll(token: ApprovedToken, config: Config): Promise<void> {
+  const membership = await new PopDirectory(filesOf(config), token.cluster, true).redeem(
+    token,
+    config.dataDir,
+  );
+  const isFounder = !token.key && (await exists(join(config.dataDir, STANDALONE_KEY)));
+  await saveSettings(config, bootstrapOf(membership, token), isFounder ? localListeners(config) : {});
+}
+
+/** Returns the addresses that a PoP dials at its start. With any, the first PoP would not be ready until a second joins. */
+export const bootstrapOf = (
+  { own, founders }: Membership,
+  { bootstrap }: { readonly bootstrap: readonly string[] },
+): readonly string[] =>
+  founders?.list.every(({ certificate }) => certificate.pop === own.pop) ? [] : bootstrap;
+
+/** Writes the presage.toml of the folder `cluster`. Whatever else an earlier join has written there stays. */
+export async function saveSettings(
+  { dataDir }: Config,
+  bootstrap: readonly string[],
+  more: Readonly<Record<string, object>> = {},
+): Promise<void> {
+  const file = join(dataDir, MEMBERSHIP_FOLDER, CONFIG_FILE);
+  const table = (await exists(file)) ? readToml(file).table : { cluster: { ...FILES, autoListen: 'on' } };
+  await writeChanged(
+    file,
+    stringify({ ...table, ...more, p2p: { ...Object(table.p2p), ...more.p2p, bootstrap } }),
+  );
+}
+
+/** Returns the listeners that only this machine can reach, such as behind nginx. Founding a cluster must not open them. */
+function localListeners(config: Config): Record<string, object> {
+  const isLocal = (entry: ListenEntry) => 'path' in entry || isLoopback(entry);
+  return Object.fromEntries(
+    (['http', 'dns'] as const)
+      .filter((section) => config[section].listen.every(isLocal))
+      .map((section) => [section, { listen: config[section].listen.map(printListener).join() || 'off' }]),
+  );
 }

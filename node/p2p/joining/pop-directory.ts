@@ -1,6 +1,6 @@
 import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { readFile, rename, rm } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { ApprovedToken } from '../../../protocol/cluster/joining/approved-token.ts';
 import type { Grant } from '../../../protocol/cluster/joining/grant.ts';
 import type { Invitation } from '../../../protocol/cluster/joining/invitation.ts';
@@ -23,33 +23,40 @@ import {
 } from '../../cluster/files.ts';
 import { STANDALONE_KEY } from '../../cluster/identity.ts';
 import { CHARTER_FILE, FOUNDERS_FILE } from '../../cluster/issue.ts';
-import { dnsListeners } from '../../config/implied.ts';
-import { printEndpoint } from '../../config/units.ts';
 import { instant } from '../../platform/terminal.ts';
 
-/** The files that `presage join` writes, as values of `cluster.*`. They have the same names on all PoPs. */
-const FILES = { key: 'pop.key', certificate: 'pop.pem', charter: CHARTER_FILE, founders: FOUNDERS_FILE };
+/** The files of a PoP that has joined, as values of `cluster.*`. They have the same names on all PoPs. */
+export const FILES = {
+  key: 'pop.key',
+  certificate: 'pop.pem',
+  charter: CHARTER_FILE,
+  founders: FOUNDERS_FILE,
+};
 /** Has the id of the invitation with which the PoP has joined last. */
 const JOINED_FILE = 'joined';
+
+export type PopFiles = typeof FILES;
+
+export const filesIn = (directory: string): PopFiles => ({
+  key: join(directory, FILES.key),
+  certificate: join(directory, FILES.certificate),
+  charter: join(directory, FILES.charter),
+  founders: join(directory, FILES.founders),
+});
 
 /** The files of a PoP that joins a cluster. */
 export class PopDirectory {
   readonly #directory: string;
   readonly #cluster: Cluster;
-  readonly #paths: typeof FILES;
+  readonly #paths: PopFiles;
   readonly #force: boolean;
 
   /** With `force`, the PoP may leave another cluster, or take another key. */
-  constructor(directory: string, cluster: Cluster, force: boolean) {
-    this.#directory = directory;
+  constructor(paths: PopFiles, cluster: Cluster, force: boolean) {
+    this.#directory = dirname(paths.charter);
     this.#cluster = cluster;
     this.#force = force;
-    this.#paths = {
-      key: join(directory, FILES.key),
-      certificate: join(directory, FILES.certificate),
-      charter: join(directory, FILES.charter),
-      founders: join(directory, FILES.founders),
-    };
+    this.#paths = paths;
   }
 
   /** Returns the certificate of an earlier join, if any. Throws `CONFIG_INVALID` if it belongs to another cluster. */
@@ -58,7 +65,7 @@ export class PopDirectory {
     if (!(await exists(path))) return undefined;
     const certificate = await readCertificate(path);
     if (this.#force || certificate.genesis === genesisOf(this.#cluster)) return certificate;
-    const remedy = 'Choose another --dir. After `presage keys recover`, add --force.';
+    const remedy = 'Choose another --data-dir. After `presage keys recover`, add --force.';
     throw new PresageError('CONFIG_INVALID', `${path} belongs to another cluster`, { remedy });
   }
 
@@ -90,7 +97,7 @@ export class PopDirectory {
     const held = (await exists(path)) ? popIdOf(await this.obtainKey()) : undefined;
     if (held === pop) return;
     if (!key) {
-      const remedy = `Put the key of ${name} there. For a new machine, run \`presage keys replace ${name}\`, and invite it again.`;
+      const remedy = `Run this on ${name}, with the --data-dir of its PoP. For a new machine, run \`presage keys replace ${name}\`, and invite it again.`;
       throw new PresageError('JOIN_TOKEN', `the token needs the key ${pop} in ${path}`, { remedy });
     }
     if (held && !this.#force) {
@@ -130,27 +137,4 @@ export class PopDirectory {
   markUsed({ id }: Invitation): Promise<void> {
     return writePrivate(join(this.#directory, JOINED_FILE), id);
   }
-}
-
-interface PeerSettings {
-  readonly bootstrap: readonly string[];
-  readonly listen?: readonly string[] | undefined;
-  readonly transfer?: string | undefined;
-  readonly announce?: readonly string[] | undefined;
-}
-
-/** Returns the tables of a configuration that serves the addresses and ports of a certificate. */
-export function settingsFor({ own, founders, charter }: Membership, p2p: PeerSettings) {
-  const { addressesV4, addressesV6, ports } = own;
-  // With bootstrap addresses, the first PoP would not be ready until a second one joins.
-  const isFirst = founders?.list.every(({ certificate }) => certificate.pop === own.pop);
-  const at = (port: number) => printEndpoint({ host: addressesV6.length > 0 ? '::' : '0.0.0.0', port });
-  const plain = ports.http === 0 ? [] : [at(ports.http)];
-  const hasTls = ports.https > 0 && charter?.charter.sites.some(({ certificate }) => certificate);
-  return {
-    cluster: FILES,
-    http: { listen: hasTls ? [...plain, `https://${at(ports.https)}`] : (plain[0] ?? 'off') },
-    dns: { listen: ports.dns === 0 ? 'off' : dnsListeners([...addressesV4, ...addressesV6], ports.dns) },
-    p2p: isFirst ? { ...p2p, bootstrap: [] } : p2p,
-  };
 }

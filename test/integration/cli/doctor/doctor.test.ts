@@ -13,7 +13,8 @@ import { ONE, TWO } from '../../http/certificates.ts';
 const DAY_MS = 86_400_000;
 const directory = scratch(afterAll);
 const [port, unused] = [await freePort(), await freePort()];
-const origin = createServer(({ url }, response) => {
+const origin = createServer(({ url, headers }, response) => {
+  if (url === '/virtual' && headers.host !== `127.0.0.1:${port}`) return void response.writeHead(404).end();
   if (url === '/late') response.setHeader('date', new Date(Date.now() - 1.5 * DAY_MS).toUTCString());
   response.writeHead(url === '/broken' ? 503 : 200).end();
 }).listen(port, '127.0.0.1');
@@ -71,6 +72,13 @@ describe('presage doctor', () => {
   it('does not take the address of a front for a listener', async () => {
     const { code, out } = await doctor(`--origin ${url} --front-address 127.0.0.1:${unused}`);
     expect([code, out]).toEqual([0, expect.not.stringContaining('front.address')]);
+  });
+
+  it('sends the Host of clients, and names the flag if the origin knows only its own name', async () => {
+    const { out } = await doctor(`--origin ${url}/virtual`);
+    expect(out).toContain(`404 to the \`Host: 127.0.0.1:${unused}\` of clients`);
+    const [flag] = /--origin-host [^\s,]+/.exec(out) ?? [];
+    expect((await doctor(`--origin ${url}/virtual ${flag}`)).out).toMatch(/^ok +origin .* with 200/m);
   });
 
   it.each([
