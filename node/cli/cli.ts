@@ -1,5 +1,5 @@
-import { Argument, Command, CommanderError, InvalidArgumentError, Option } from 'commander';
 import { existsSync } from 'node:fs';
+import { Argument, Command, CommanderError, InvalidArgumentError, Option } from 'commander';
 import { coded, ERRORS, type PresageError } from '../../protocol/core/errors.ts';
 import { type ConfigSources, type Explained, loadConfig } from '../config/config.ts';
 import { meansService, SERVICE } from '../config/implied.ts';

@@ -28,7 +28,7 @@ export interface MonitorParts extends World, Naming, Pick<MethodNeeds, 'census' 
   readonly capacity: { readonly busy: number };
   readonly routing: { readonly meter: { readonly load: number } };
   readonly clocks: Pick<Clocks, 'reported'>;
-  readonly edge: Pick<Edge, 'checks' | 'core' | 'parse' | 'responses'>;
+  readonly edge: Pick<Edge, 'checks' | 'core' | 'listeners' | 'parse' | 'responses'>;
   readonly events: EventHub;
   readonly failures: SiteFailures;
   readonly gains: { readonly ledger: GainLedger };

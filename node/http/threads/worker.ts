@@ -228,7 +228,10 @@ export class HttpWorker {
 
   /** Resolves once a request has begun since the last report. */
   async requested(): Promise<void> {
-    if (this.#isQuiet) await new Promise<void>((resolve) => { this.#onRequest = resolve; });
+    if (this.#isQuiet)
+      await new Promise<void>((resolve) => {
+        this.#onRequest = resolve;
+      });
   }
 
   #wake(): void {
