@@ -8,8 +8,11 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 
 const root = resolve(import.meta.dirname, '../..');
-/** The script that daemons run: the sources, or the bundle of the package with `npm run test:bundle`. */
-export const PROGRAM = resolve(root, process.env.TEST_PROGRAM ?? 'node/presage.ts');
+/**
+ * The script that daemons run: the sources, or the bundle of the package with `npm run test:bundle`. It is relative, because
+ * the upgrade test starts an older release by changing the directory.
+ */
+export const PROGRAM = process.env.TEST_PROGRAM ?? 'node/presage.ts';
 
 /** Running daemons, which are killed when the test process exits. */
 const running = new Set<ChildProcess>();
