@@ -136,6 +136,12 @@ export class ClusterLink {
     return [...new Set([...dialed, ...this.pops.flatMap(({ addresses }) => addresses)])];
   }
 
+  /** Returns the PoPs that can be called without a detour. It first waits for the dials that may still reach `awaited`. */
+  async directPops(awaited: readonly FoundPop[]): Promise<FoundPop[]> {
+    for (const { pop } of awaited) await this.#search.awaitDirect(pop);
+    return this.pops.filter(({ pop }) => this.#search.isDirect(pop));
+  }
+
   /** Throws the error of the PoP, or `CLUSTER_UNREACHABLE`. */
   async call<Request, Reply>(
     { pop }: Pick<FoundPop, 'pop'>,
@@ -145,7 +151,8 @@ export class ClusterLink {
   ): Promise<Reply> {
     const found = this.pops.find((one) => one.pop === pop);
     let failure = found?.failure ?? new PresageError('PEER_UNKNOWN');
-    const routes = found?.failure ? this.#search.routesTo(pop) : (found?.routes ?? []);
+    // Late replies have added routes since the search, and revocations have removed some.
+    const routes = new Set(found && [...this.#search.routesTo(pop), ...found.routes]);
     for (const { address, entry } of routes) {
       if (call.isConfidential && entry !== pop) continue;
       // A receipt makes any route safe, even one through the PoP that is being revoked.

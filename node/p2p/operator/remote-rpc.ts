@@ -61,7 +61,7 @@ export class RemoteRpc {
 
   async #askOne<T>(link: ClusterLink, body: string, read: ReadResponse<T>, signal: AbortSignal): Promise<T> {
     const failures: PresageError[] = [];
-    for (const pop of this.#candidates(link)) {
+    for (const pop of await this.#candidates(link)) {
       try {
         const result = read(await exchange(link, pop, body, signal));
         this.answeredBy = pop.name;
@@ -84,7 +84,8 @@ export class RemoteRpc {
   }
 
   /** Returns the PoPs to ask, in order. Throws if there is none. */
-  #candidates({ pops }: ClusterLink): FoundPop[] {
+  async #candidates(link: ClusterLink): Promise<FoundPop[]> {
+    const { pops } = link;
     const { on, preferred } = this.#choice;
     const isCalled = (name: string | undefined) => (one: FoundPop) => one.name === name || one.pop === name;
     const allowed = on === undefined ? pops : pops.filter(isCalled(on));
@@ -93,7 +94,8 @@ export class RemoteRpc {
         'CONFIG_INVALID',
         `--on ${on}: the PoPs are ${pops.map(({ name }) => name).join(', ')}`,
       );
-    const direct = allowed.filter(({ pop, routes }) => routes.some(({ entry }) => entry === pop));
+    const reached = await link.directPops(pops.filter(isCalled(on ?? preferred)));
+    const direct = allowed.filter((one) => reached.includes(one));
     const isFirst = isCalled(this.answeredBy ?? preferred);
     if (direct.length > 0) return [...direct.filter(isFirst), ...direct.filter((one) => !isFirst(one))];
     const reasons = allowed.map(

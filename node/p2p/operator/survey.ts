@@ -74,6 +74,8 @@ export class Search {
   /** The last error of each address, and of each detour by its target. */
   readonly #errors = new Map<string, PresageError>();
   readonly #tried = new Set<string>();
+  /** The direct attempts in progress. */
+  readonly #dials = new Set<Promise<unknown>>();
   readonly #done = Promise.withResolvers<void>();
   #list: MemberList | undefined;
   #pending = 0;
@@ -112,9 +114,20 @@ export class Search {
     throw new PresageError('CLUSTER_UNREACHABLE', [what, ...reasons].join('\n'));
   }
 
-  /** Returns the routes that are known by now. A reply may arrive after `run` has stopped waiting for it. */
+  /** Returns the routes that are known by now, direct ones first. A reply may arrive after `run` has ended. */
   routesTo(pop: PopId): OperatorRoute[] {
-    return (this.#routes.get(pop) ?? []).filter(({ entry }) => !this.#isExcluded(entry));
+    return (this.#routes.get(pop) ?? [])
+      .filter(({ entry }) => !this.#isExcluded(entry))
+      .sort((a, b) => Number(b.entry === pop) - Number(a.entry === pop));
+  }
+
+  isDirect(pop: PopId): boolean {
+    return this.routesTo(pop)[0]?.entry === pop;
+  }
+
+  /** Resolves when a PoP has replied directly, or all dials have ended. The detour to a distant PoP is often faster. */
+  async awaitDirect(pop: PopId): Promise<void> {
+    while (!this.isDirect(pop) && this.#dials.size > 0) await Promise.race(this.#dials);
   }
 
   #members() {
@@ -132,7 +145,7 @@ export class Search {
 
   #found(listed: SurveyedPop & { readonly certificate: Certificate }): FoundPop {
     const { pop, name } = listed.certificate;
-    const routes = this.routesTo(pop).sort((a, b) => Number(b.entry === pop) - Number(a.entry === pop));
+    const routes = this.routesTo(pop);
     const errors = [...listed.addresses, pop].flatMap((key) => this.#errors.get(key) ?? []);
     // An error from the PoP itself says more than one from the way to it.
     const error =
@@ -146,13 +159,15 @@ export class Search {
     if (this.#isOver || this.#tried.has(key)) return;
     this.#tried.add(key);
     this.#pending += 1;
-    void this.#attempt(address, target)
+    const attempt = this.#attempt(address, target)
       .catch((error: unknown) => this.#errors.set(target ?? address, coded(error)))
       .finally(() => {
         this.#pending -= 1;
+        this.#dials.delete(attempt);
         if (!target) this.#silent.delete(address);
         if (this.#pending === 0 || (this.#silent.size === 0 && this.#isComplete())) this.#done.resolve();
       });
+    if (!target) this.#dials.add(attempt);
   }
 
   async #attempt(address: string, target: PopId | undefined): Promise<void> {

@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { HOLD_MS } from '../../../node/admin/canary/canary.ts';
 import { charterFromTable } from '../../../node/cluster/charter-toml.ts';
+import { SURVEY_CALL } from '../../../protocol/admin/operator/calls.ts';
 import { COMMIT_CALL } from '../../../protocol/admin/operator/change-calls.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import {
@@ -96,6 +97,17 @@ describe('presage apply', () => {
     apply.liars.set(machines[2]!, (_, obey) => recovery.then(obey));
     const { result } = apply.run(tableOf(GOOD), canary);
     expect(await fleet.finish(result)).toMatchObject({ outcome: 'applied', missing: [] });
+  });
+
+  it('finds the direct route to a distant PoP, although a detour has replied first', async () => {
+    const far = fleet.machines[2]!;
+    const link = await fleet.finish(apply.connect({ far }));
+    const wanted = link.pops.filter(({ pop }) => pop === far.pop.id);
+    expect(await link.directPops([])).toHaveLength(2);
+    expect(await fleet.finish(link.directPops(wanted))).toHaveLength(3);
+    const confidential = { ...SURVEY_CALL, isConfidential: true as const };
+    const { pops } = await fleet.finish(link.call(wanted[0]!, confidential, undefined));
+    expect(pops).toHaveLength(3);
   });
 
   it('refuses a change that fails in the rehearsal, and harms no client', async () => {

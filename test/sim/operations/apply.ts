@@ -22,6 +22,8 @@ import type { Fleet, Machine } from './fleet.ts';
 import { YEAR_MS } from './operator.ts';
 
 export const CANARY_MS = 20_000;
+/** Half the time of a call to a distant PoP, with the handshakes of its connection. */
+const FAR_MS = 1_500;
 /** Delay between the operator's machine and a PoP, ms. */
 const ONE_WAY_MS = 30;
 
@@ -42,6 +44,8 @@ export function charterKey(name: string, expiry = EPOCH_MS + YEAR_MS): CharterKe
 }
 
 export interface RunOptions {
+  /** A PoP that is reached sooner through another one than directly. */
+  readonly far?: Machine;
   readonly signer?: CharterKey;
   readonly force?: boolean;
   /** Whether the operator's machine can dial a PoP now. By default it can dial all. */
@@ -127,7 +131,7 @@ export class SimulatedApply {
   }
 
   connect(
-    { signer = charterKey('ci'), reaches = () => true }: RunOptions = {},
+    { signer = charterKey('ci'), reaches = () => true, far }: RunOptions = {},
     life = new ProcessLife(),
   ): Promise<ClusterLink> {
     const { machines } = this.#fleet;
@@ -135,7 +139,7 @@ export class SimulatedApply {
     const send: OperatorTransport['send'] = async (address, frames, timeoutMs) => {
       const machine = machines.find((one) => address.startsWith(addressOf(one)))!;
       // A liar is always the first to reply.
-      const travel = () => sleep(clock, this.liars.has(machine) ? 1 : ONE_WAY_MS);
+      const travel = () => sleep(clock, this.liars.has(machine) ? 1 : machine === far ? FAR_MS : ONE_WAY_MS);
       await travel();
       const reply =
         reaches(machine) &&
