@@ -9,7 +9,7 @@ import { findCommit } from '../platform/commit.ts';
 import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
 import { arrangeHelp } from './command-groups.ts';
-import { integer, repeated, SERVICE_SOURCES, withDaemon } from './daemon-options.ts';
+import { type DaemonOptions, integer, repeated, SERVICE_SOURCES, withDaemon } from './daemon-options.ts';
 import { withLogOptions } from './log-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
 import { optionWarnings } from './option-warnings.ts';
@@ -385,26 +385,22 @@ function configCommand(program: Command, io: CommandIo): void {
         "The same for this PoP of the cluster, from the operator's directory",
       ).implies({ running: true }),
     )
+    .addOption(new Option('--dir <DIR>', "Operator's directory [. or operator]").implies({ running: true }))
     .option('--json', 'Print the result as JSON')
-    .action(async (options: Record<string, unknown> & { running?: boolean; json?: boolean; on?: string }) => {
+    .action(async (options: Record<string, unknown> & DaemonOptions & { running?: boolean }) => {
       const explained = await effective(options, io);
       const warn = (warning: string) => io.stderr.write(`warning: ${printable(warning)}\n`);
       explained.warnings.forEach(warn);
-      const { json, on } = options;
+      const { json } = options;
       if (!options.running) {
         const { sites } = (await import('../cluster/standalone.ts')).previewCharter(explained.config);
         (await import('../../protocol/sites/warnings.ts')).siteWarnings(sites).forEach(warn);
       }
       const { print = jsonText } = (await import('../admin/rpc/methods/config.ts')).config;
       if (options.running) {
-        const { ask } = await import('./pop-client.ts');
-        await ask(
-          io,
-          { ...(on ? { on } : { dataDir: explained.config.dataDir }), ...(json && { json }) },
-          'config',
-          {},
-          print,
-        );
+        const { ask, remoteDirectory } = await import('./pop-client.ts');
+        const local = { dataDir: explained.config.dataDir, ...(json && { json }) };
+        await ask(io, remoteDirectory(options, io) === undefined ? local : options, 'config', {}, print);
         return;
       }
       const shown = { file: explained.file ?? null, values: [...explained.entries] };

@@ -4,13 +4,17 @@ import { rpcClient } from '../admin/rpc/client.ts';
 import { type Config, type Explained, loadConfig } from '../config/config.ts';
 import { flagOf } from '../config/keys.ts';
 import { type CommandIo, jsonText, printable, table } from '../platform/terminal.ts';
+import type { DaemonOptions } from './daemon-options.ts';
 import { type Diagnosis, diagnose, failedCheck } from './doctor/doctor.ts';
 import { warning } from './doctor/finding.ts';
+import { remoteDirectory } from './pop-client.ts';
 
-export interface DoctorOptions {
+export interface DoctorOptions extends DaemonOptions {
   readonly resolver?: string;
-  readonly json?: boolean;
 }
+
+const NO_POP_HERE =
+  'note: doctor checks only this machine, which has no PoP. `presage status` checks the cluster.\n';
 
 /** Prints all findings. Returns whether none is an error. An invalid configuration is a finding, too. */
 export async function doctor(
@@ -22,6 +26,7 @@ export async function doctor(
   try {
     checkResolver(options);
     const explained = await configure();
+    if (!options.json && remoteDirectory(options, io) !== undefined) io.stderr.write(NO_POP_HERE);
     findings = [
       ...explained.warnings.map((text) => ({
         check: 'configuration',

@@ -14,7 +14,6 @@ import type { CommandIo } from '../platform/terminal.ts';
 import { jsonText } from '../platform/terminal.ts';
 import { HEADINGS } from './command-groups.ts';
 import {
-  dataDirOf,
   duration,
   durationIn,
   integer,
@@ -104,7 +103,10 @@ function addCommand<M extends MethodName>(
     const { config, dataDir, dir, on, via, json, verbose, count, ...options } = given.at(-2);
     const call = { ...options, ...Object.fromEntries(parameters.map((key, at) => [key, given[at]])) };
     const daemon = { config, dataDir, dir, on, via, json, preferred: spec.subject?.(call) };
-    if (isLocal) daemon.dataDir = dataDirOf(daemon, io);
+    if (isLocal && remoteDirectory(daemon, io) !== undefined)
+      throw new PresageError('RPC_UNREACHABLE', `${method} writes a file on a PoP, and no PoP runs here`, {
+        remedy: 'Run it on the machine of a PoP, or name the data directory of one with `--data-dir`.',
+      });
     if (spec.subject && (daemon.preferred ?? on) === undefined && remoteDirectory(daemon, io) !== undefined)
       throw new PresageError('CONFIG_INVALID', `no PoP runs here, so name one: presage ${method} NAME`);
     const { follow: following } = spec;

@@ -78,7 +78,7 @@ export const ERRORS = {
   ],
   CLUSTER_UNREACHABLE: [
     "The operator's machine cannot reach a PoP.",
-    'Name a running PoP with `--via HOST:PORT`, and open its port for peers (7400) to this machine. PoPs also close the connections of a revoked key.',
+    'Name a running PoP with `--via HOST:PORT`, and open its port for peers (7400) to this machine. PoPs also close the connections of a revoked key, and of a machine whose clock is wrong by an hour.',
   ],
   OPERATOR_REFUSED: [
     'A PoP does not accept the key of a command.',

@@ -73,6 +73,8 @@ describe("The operator's directory", () => {
       code: 1,
       said: expect.stringContaining('presage drain NAME'),
     });
+    expect((await run('export')).said).toContain('Run it on the machine of a PoP');
+    expect((await run('config', '--running')).said).toMatch(/dataDir .*\(from pop0/s);
     // A script that checks a local PoP must not get the health of another.
     expect((await run('status', '--data-dir', 'none')).said).toContain('RPC_UNREACHABLE');
   });
