@@ -126,7 +126,10 @@ describe('Sliced files', () => {
     expect(origin.sentBytes).toBe(10 + 2 * HEAD_BYTES);
   });
 
-  it('serves a client that has joined the failing replication of a slice', async () => {
+  it.each([
+    ['failing', {}],
+    ['rate-limited', { retryAfterMs: 600_000 }],
+  ])('serves a client that has joined the %s replication of a slice', async (_, data) => {
     await begin();
     await expectRange(0, MIB);
     await stored(1);
@@ -135,7 +138,7 @@ describe('Sliced files', () => {
     const joined = Promise.withResolvers<void>();
     vi.spyOn(edge.core.context.deps.origin, 'fetch').mockImplementationOnce(async () => {
       await joined.promise;
-      throw new PresageError('ORIGIN_UNREACHABLE');
+      throw new PresageError('ORIGIN_UNREACHABLE', undefined, data);
     });
     const joins = vi.spyOn(edge.fills, 'join');
     const name = { key, key16: key16Of(key, site.secret) };

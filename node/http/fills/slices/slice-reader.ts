@@ -293,7 +293,10 @@ export class SliceReader {
     if (this.#client && !PURPOSES[purpose].isBulk) joined.fill.waiters.retain();
     const { fill, leader } = this.#client ? await this.#fills.share(request, joined) : joined;
     const outcome = await fill.outcome;
-    if (outcome.kind === 'failed' && !leader && this.#client && outcome.error.data.retryAfterMs === undefined)
+    // The origin may limit background requests alone, so a client waits only for the Retry-After of a client.
+    const isLimited =
+      outcome.kind === 'failed' && outcome.error.data.retryAfterMs !== undefined && !fill.isOwnRequest;
+    if (outcome.kind === 'failed' && !leader && this.#client && !isLimited)
       throw new PresageError('CONTENT_MISSING', 'another request for the slice has failed');
     const isFromPeer =
       outcome.kind === 'streaming' ? outcome.isFromPeer : outcome.kind === 'stored' && outcome.how === 'peer';
