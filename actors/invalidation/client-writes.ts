@@ -27,11 +27,11 @@ const ANNOUNCEMENT_MS = 1_000;
 export type WritePurgerMessage =
   /** Writes have begun to wait for a purge or a report. */
   | { readonly type: 'wake' }
-  /** Replies when the purges that the limits allow now are on disk. */
+  /** Replies when each purge is on disk: issued if the limits allow that now, or else kept. */
   | { readonly type: 'purge'; readonly due: readonly Write[]; readonly reply: ActorReply<void> }
   /** Replies when each connected peer has been sent the reports so far. */
   | { readonly type: 'report'; readonly reply: ActorReply<void> }
-  /** This PoP is shutting down. Replies when the purges that still waited are issued, because they would be lost. */
+  /** This PoP is shutting down. Replies when the purges that still waited are issued, so that the peers get them. */
   | { readonly type: 'close'; readonly reply: ActorReply<void> };
 
 export interface ClientWritesDeps extends Pick<World, 'clock' | 'metrics'> {
@@ -72,7 +72,7 @@ export class ClientWrites {
     return this.#deps.purges.writes.isIdle && this.unreported.size === 0;
   }
 
-  /** Takes effect on this PoP at once. Resolves when the purges that need not wait are on disk. Never rejects. */
+  /** Takes effect on this PoP at once. Resolves when its purges are on disk. Never rejects. */
   async written(changes: readonly Change[]): Promise<void> {
     const purger = this.#deps.purger();
     const wasIdle = this.isIdle;

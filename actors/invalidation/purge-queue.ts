@@ -17,6 +17,9 @@ import type { Acknowledged } from '../../protocol/purge/notices/acknowledgments.
 // - A waiting purge is in effect on this PoP at once, and on disk before its caller gets a reply.
 // - A repetition joins only a purge without a number. A response from between the two could carry that number in its fence.
 // - A hard purge wins over a soft one.
+//
+// The purges for the writes of clients wait for lower limits, in `write-purger.ts`. They are only *kept* on disk here. After
+// a crash they join the queue, because the old responses would otherwise be valid again.
 
 /** Number of waiting purges from which a further one is widened to its whole site. */
 const WAITING_MAX = 65_536;
@@ -45,6 +48,7 @@ export class PurgeQueue {
   readonly #limit: Limit;
   /** By scope, oldest first. */
   readonly #waiting = new Map<string, WaitingPurge>();
+  readonly #kept = new Map<string, Purge>();
   readonly #unsaved = new Set<string>();
   #saving: Promise<unknown> = Promise.resolve();
   #cancelTick: (() => void) | undefined;
@@ -98,6 +102,24 @@ export class PurgeQueue {
     return issued;
   }
 
+  /** Keeps purges on disk for the next start. Never rejects: after a failure, the next `save` tries again. */
+  async keep(purges: readonly Purge[]): Promise<void> {
+    for (const { target, soft } of purges) {
+      if (this.#kept.get(target.scope)?.soft === soft) continue;
+      this.#kept.set(target.scope, { target, soft });
+      this.#unsaved.add(target.scope);
+    }
+    await this.save().catch(() => undefined);
+  }
+
+  /** Like `keep`, but drops the purges that were kept before. */
+  keepOnly(purges: readonly Purge[]): Promise<void> {
+    const scopes = new Set(purges.map(({ target }) => target.scope));
+    for (const scope of this.#kept.keys())
+      if (!scopes.has(scope) && this.#kept.delete(scope)) this.#unsaved.add(scope);
+    return this.keep(purges);
+  }
+
   /** Resolves when all waiting purges are on disk. Throws `STORE_*`. */
   save(): Promise<void> {
     const saved = this.#saving.then(() => this.#write());
@@ -118,7 +140,8 @@ export class PurgeQueue {
 
   async #write(): Promise<void> {
     const writes = [...this.#unsaved].map((key): TableWrite<Purge> => {
-      const value = this.#waiting.get(key)?.purge;
+      const kept = this.#kept.get(key);
+      const value = kept?.soft === false ? kept : (this.#waiting.get(key)?.purge ?? kept);
       return value ? { type: 'put', key, value } : { type: 'del', key };
     });
     this.#unsaved.clear();

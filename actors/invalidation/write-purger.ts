@@ -9,6 +9,7 @@ import { DUE_MAX, type Write } from '../../protocol/purge/invalidation/writes.ts
 import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
 import type { WritePurgerMessage } from './client-writes.ts';
+import type { PurgeQueue } from './purge-queue.ts';
 import { WriteReports, type WriteReportsDeps } from './write-reports.ts';
 
 /** Purges for writes. They are a small part of `PURGE_RATES`, so that the operator's purges always have room. */
@@ -32,6 +33,7 @@ type Message = WritePurgerMessage | { readonly type: 'tick' };
 export interface WritePurgerDeps extends WriteReportsDeps {
   /** Resolves when a purge is on disk and in effect on this PoP. */
   issue(purge: Purge): Promise<unknown>;
+  readonly queue: Pick<PurgeQueue, 'keep' | 'keepOnly'>;
 }
 
 /**
@@ -72,8 +74,8 @@ class WritePurger implements Behavior<Message> {
       case 'purge': {
         // Writes that already wait get the last tokens.
         const tokens = this.#isTickDue ? URL_RATE.perSecond : 1;
-        const issued = message.due.flatMap((write) => this.#try(write, tokens) ?? []);
-        this.#context.pipe(Promise.all(issued), () => message.reply.ok());
+        const saved = message.due.map((write) => this.#try(write, tokens) ?? this.#deps.queue.keep([write]));
+        this.#context.pipe(Promise.all(saved), () => message.reply.ok());
         break;
       }
       case 'report':
@@ -111,6 +113,12 @@ class WritePurger implements Behavior<Message> {
     }
     for (const site of sites) void this.#issue(wholeSite(site));
     yield* wait(Promise.all(writes.issuing.values()));
+    yield* wait(this.#keepWaiting());
+  }
+
+  #keepWaiting(): Promise<void> {
+    const { purges, queue } = this.#deps;
+    return queue.keepOnly([...purges.writes.due(), ...purges.writes.overflowed().map(wholeSite)]);
   }
 
   /** Issues the purge for a write through a peer. Half of the tokens are kept for the writes through this PoP. */
@@ -146,6 +154,7 @@ class WritePurger implements Behavior<Message> {
   #tick(): void {
     const { purges } = this.#deps;
     void this.#reports.send();
+    void this.#keepWaiting();
     const fullest = purges.writes.size > 0 ? purges.siteToCompact() : undefined;
     for (const site of [...purges.writes.overflowed(), ...(fullest ? [fullest] : [])]) this.#trySite(site);
     const due = purges.writes.due();

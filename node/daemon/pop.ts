@@ -319,7 +319,7 @@ export async function startPop(
     watching,
     releasing,
     certifying,
-    writing: { ...writing, writes, issue: (purge) => issue([purge], 0) },
+    writing: { ...writing, writes, queue: purgeQueue, issue: (purge) => issue([purge], 0) },
     observations,
     capacities: () => capacity.report(),
     routing,

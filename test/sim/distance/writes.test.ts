@@ -126,6 +126,22 @@ describe('A write through one PoP', () => {
     for (const pop of [FAR, NEIGHBOR]) expect(await read(pop, '/a')).toEqual(['v2']);
   });
 
+  it('is purged after a crash, although its purge had to wait', async () => {
+    await start();
+    await store(NEIGHBOR, '/folder/a');
+    // The same folder is purged only once in two seconds.
+    await send(FAR, 'DELETE', '/folder/');
+    await cluster.wait(300);
+    await finish(Promise.all([FAR, NEIGHBOR].map((pop) => begin(pop, 'GET', '/folder/a'))));
+    await send(FAR, 'DELETE', '/folder/');
+    cluster.crash(FAR);
+    await cluster.wait(10);
+    expect(await read(NEIGHBOR, '/folder/a')).toEqual(['v2']);
+    await cluster.add(FAR, 5_000);
+    connect(FAR);
+    for (const pop of [NEIGHBOR, FAR]) expect(await read(pop, '/folder/a')).toEqual(['v3']);
+  });
+
   it.each(POPS)(
     'reaches a child that joins an older fetch of its parent, when it goes through PoP %i',
     async (writer) => {
