@@ -51,7 +51,7 @@ export async function doctor(
 }
 
 /** Without a configuration file, takes the settings that were not given from the running daemon, if there is one. */
-async function withRunningValues({ config, entries, file }: Explained): Promise<Config> {
+async function withRunningValues({ config, entries, file, unchosen }: Explained): Promise<Config> {
   const running =
     file === undefined &&
     (await rpcClient(config.dataDir)
@@ -59,7 +59,9 @@ async function withRunningValues({ config, entries, file }: Explained): Promise<
       .catch(() => undefined));
   if (!running) return config;
   const flags = entries.flatMap((own) => {
-    const given = [own, running.values.find(({ key }) => key === own.key)].find(
+    const actual = running.values.find(({ key }) => key === own.key);
+    // A flag of the daemon goes before what its certificate implies.
+    const given = (unchosen.includes(own.key) ? [actual, own] : [own, actual]).find(
       (entry) => entry && entry.from !== 'default' && entry.source !== 'unset',
     );
     return given ? [[flagOf(own.key), given.value]] : [];

@@ -94,6 +94,10 @@ describe.runIf(IS_LONG)('A standalone PoP keeps its responses, purges and certif
     expect(await outcomesAt(first)).toEqual(KEPT);
 
     const second = await startSecond();
+    // Its flags name other listeners than its certificate.
+    const doctor = await presageIn(directory, 'doctor', '--data-dir', 'b', '--resolver', '127.0.0.1:1');
+    expect(doctor.said).toMatch(/signed by the operator/);
+    expect(doctor.said).not.toContain('does not listen');
     expect((await invite()).said).toContain('--replace');
     expect((await presage(`keys show ${directory}/a/cluster/charter.pem`)).said).toContain('"version": 2');
     // Version 2 has only added the region of b.
