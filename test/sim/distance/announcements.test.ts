@@ -56,6 +56,7 @@ it('names the announcing PoP if that is down, and keeps a cancellation across it
   await cluster.wait(1_000);
   expect((await cancel(FAR, 'kept')).pending).toEqual([`pop-${NEAR}`]);
   expect(await listAt(NEIGHBOR)).toEqual([]);
+  await expect(cancel(FAR, 'kept')).rejects.toThrow(`unless by pop-${NEAR}`);
   await cluster.add(NEAR, 1_000);
   services[NEAR] = await open(NEAR);
   expect(await listAt(NEAR)).toMatchObject([{ key: urlOf('kept') }]);

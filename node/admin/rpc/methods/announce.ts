@@ -4,7 +4,7 @@ import { findName } from '../../../../actors/services/names/name-finder.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import { learnName } from '../../../../actors/supervision/replication.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
-import type { Key16, PopId } from '../../../../protocol/core/ids.ts';
+import type { Key16 } from '../../../../protocol/core/ids.ts';
 import type { DemandClock } from '../../../../protocol/core/ports/clock.ts';
 import type { Peers } from '../../../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../../../protocol/core/ports/streams.ts';
@@ -235,9 +235,11 @@ export const announceCancel = method({
   async run({ url }, daemon: Needs) {
     const { key16, key = key16 } = resourceOf(daemon, url);
     const makers = (await openAnnouncements(daemon)).filter((one) => one.key16 === key16).map(({ by }) => by);
-    const cancelled = await cancelEverywhere(daemon, key16);
+    const { cancelled, silent } = await cancelEverywhere(daemon, key16);
+    // An earlier cancellation has removed the announcement of an absent PoP from all lists, but not from its disk.
+    const doubt = `, unless by ${listed(silent.map((pop) => popName(daemon, pop)))}, which cannot be asked now`;
     if (makers.length + cancelled.length === 0)
-      throw new PresageError('RESOURCE_UNKNOWN', `${key} is not announced`, {
+      throw new PresageError('RESOURCE_UNKNOWN', `${key} is not announced${silent.length > 0 ? doubt : ''}`, {
         remedy: '`presage announce list` shows the open announcements.',
       });
     const pending = makers.filter((pop) => !cancelled.includes(pop));
@@ -252,14 +254,19 @@ export const announceCancel = method({
     ),
 });
 
-/** Returns the PoPs that have deleted an announcement of their own. */
-async function cancelEverywhere({ actors, peers, streams, census }: Needs, key16: Key16): Promise<PopId[]> {
+/** Returns the PoPs that have deleted an announcement of their own, and those that have not replied. */
+async function cancelEverywhere({ actors, peers, streams, census }: Needs, key16: Key16) {
   const isOwn = await actors.announcer.ask<boolean>((reply) => ({ type: 'cancel', key16, reply }), WRITE_MS);
-  const others = census.others().filter((pop) => streams.speaks(pop, CANCELLATION_PROTOCOL));
+  const others = census.others();
   const replies = await Promise.all(
     others.map((pop) =>
-      streams.call(pop, CANCELLATION_PROTOCOL, key16, { deadlineMs: ASK_MS }).catch(() => false),
+      streams.speaks(pop, CANCELLATION_PROTOCOL)
+        ? streams.call(pop, CANCELLATION_PROTOCOL, key16, { deadlineMs: ASK_MS }).catch(() => undefined)
+        : undefined,
     ),
   );
-  return [...(isOwn ? [peers.self] : []), ...others.filter((_, index) => replies[index])];
+  return {
+    cancelled: [...(isOwn ? [peers.self] : []), ...others.filter((_, index) => replies[index])],
+    silent: others.filter((_, index) => replies[index] === undefined),
+  };
 }
