@@ -21,7 +21,7 @@ it('HTTP threads stop decoding a text once it is known to exceed 8 MiB', async (
   });
   const sizes = new Set<number>();
   const validator = async () => {
-    const { headers, body } = await request(`${pop.ready.http}/`);
+    const { headers, body } = await request(`${pop.ready.http}/index.html`);
     sizes.add((await body.arrayBuffer()).byteLength);
     return headers.etag;
   };

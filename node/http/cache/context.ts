@@ -175,6 +175,8 @@ export class EdgeContext {
   /** Counts a replica that could not be sent, and drops it unless the disk is the cause, which may recover. */
   async lost({ key16, variant }: Replica, error: unknown): Promise<void> {
     const code = codeOf(error);
+    // A body that cannot be decoded for one client still serves the others.
+    if (code === 'CONTENT_UNCACHEABLE') return;
     this.deps.metrics.count('edge_lost_content_total', { code });
     if (!code.startsWith('STORE_')) await this.deps.index.drop(key16, variant);
   }

@@ -2,6 +2,7 @@ import type { EdgeRequest, ResolvedRequest } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
+import { decodersOf } from '../formats/text.ts';
 import { bodiless } from '../messages/messages.ts';
 import type { Form } from '../semantics/codings.ts';
 import { CODINGS, codedFields, isCompressible } from '../semantics/codings.ts';
@@ -32,11 +33,12 @@ export function formOf(requested: ResolvedRequest, response: StoredResponse | Re
 
 /** Whether a response has a coding only because a fill has offered it; see `semantics/offered-codings.ts`. */
 function mustDecode(request: EdgeRequest, coding: string, response: StoredResponse | Reply): boolean {
-  if (!isOffered(coding, COMMON_ENCODINGS) || !request.takesDecoded) return false;
+  if (!request.takesDecoded) return false;
   if ('replica' in response) return isOffered(coding, response.offer);
   const { source, body } = response;
   if (source.stored) return isOffered(coding, source.stored.offer);
-  return request.isWidened || (!body.isPassed && !source.isForOnePerson);
+  if (request.isWidened) return decodersOf(coding) !== undefined;
+  return isOffered(coding, COMMON_ENCODINGS) && !body.isPassed && !source.isForOnePerson;
 }
 
 /** Returns the names in Vary, if the response can get smaller and is for all clients that match them. */
@@ -61,7 +63,11 @@ export function inClientForm(reply: Reply, requested: ResolvedRequest, encodings
   const { status, fields, source } = reply;
   const own = codingOf(fields) as Form;
   if (bodiless(status)) return own === 'identity' ? reply : { ...reply, fields: codedFields(fields, form) };
-  const original = { body: reply.body, coding: own, stored: source.stored };
+  const { request } = requested;
+  const keepOffer = () => {
+    [request.isWidened, request.keepsOffer] = [false, true];
+  };
+  const original = { body: reply.body, coding: own, stored: source.stored, keepOffer };
   const body = form === own ? undefined : encodings.bodyOf(original, form);
   return { ...reply, fields: codedFields(fields, body ? form : own), body: body ?? reply.body };
 }

@@ -1,5 +1,5 @@
 import { LRUCache } from 'lru-cache';
-import { codeOf } from '../../../protocol/core/errors.ts';
+import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import { declareLimit, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
@@ -33,6 +33,8 @@ export interface Original {
   readonly body: BodySource;
   readonly coding: string;
   readonly stored: StoredResponse | undefined;
+  /** Called if the client cannot get the body decoded, so that its next attempt asks for the origin's bytes. */
+  keepOffer?(): void;
 }
 
 const keyOf = ({ content, headers }: Replica, form: Form): string =>
@@ -116,7 +118,7 @@ export class Encodings {
       },
       trailers: () => body.trailers?.() ?? [],
     });
-    if (form === 'identity') return through(() => decodedPieces(bytesOf(body.read()), coding));
+    if (form === 'identity') return through(() => decoded(original));
     if (coding !== 'identity' || this.#lacksMemory) return void this.prepare(original, form);
     const isStreamed =
       this.#streams < STREAMS_MAX &&
@@ -184,6 +186,26 @@ export class Encodings {
       this.#streams -= 1;
     }
   }
+}
+
+/**
+ * Yields a body without its coding. One that can be read twice is tried first, because browsers forgive more than zlib, such
+ * as bytes after the end. If it is no text of a suitable size, this throws `CONTENT_UNCACHEABLE` before the first byte.
+ */
+async function* decoded({ body, coding, keepOffer }: Original): AsyncGenerator<Uint8Array> {
+  const pieces = () => decodedPieces(bytesOf(body.read()), coding);
+  try {
+    let size = 0;
+    for await (const { length } of body.isPassed ? [] : pieces()) {
+      size += length;
+      if (size > TEXT_SIZES.most) throw new PresageError('ORIGIN_PROTOCOL');
+    }
+  } catch (error) {
+    if (codeOf(error) !== 'ORIGIN_PROTOCOL') throw error;
+    keepOffer?.();
+    throw new PresageError('CONTENT_UNCACHEABLE', 'the response cannot be decoded');
+  }
+  yield* pieces();
 }
 
 /** Returns a stored body in another form. Throws the error of the body. */

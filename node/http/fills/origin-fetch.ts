@@ -10,7 +10,7 @@ import { underRules } from '../proxy/origin-request.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { codingOf, firstOf } from '../semantics/fields.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
-import { offerOf } from '../semantics/offered-codings.ts';
+import { lacksOffer, offerOf } from '../semantics/offered-codings.ts';
 import { withImpliedVary, withRuledVary } from '../semantics/variants.ts';
 import type { UpstreamRequest } from './fill.ts';
 
@@ -102,15 +102,15 @@ export function keyed(
   response: OriginResponse,
   stored?: StoredResponse,
 ): OriginResponse {
+  // The compressed variant would be hidden behind a newer one for all clients.
+  const hasCodedVariant =
+    (response.status < 300 || (response.status === 304 && firstOf(response.headers, 'vary') !== undefined)) &&
+    index.get(resolved.key16).some((held) => offerOf(held.variant) && codingOf(held.headers) !== 'identity');
   const varied = withImpliedVary(
     withRuledVary(response, resolved.effectiveRules.settings.key),
     headers,
     stored?.headers,
-    // The compressed variant would be hidden behind a newer one for all clients.
-    (response.status < 300 || (response.status === 304 && firstOf(response.headers, 'vary') !== undefined)) &&
-      index
-        .get(resolved.key16)
-        .some((held) => offerOf(held.variant) && codingOf(held.headers) !== 'identity'),
+    hasCodedVariant || (response.status === 200 && lacksOffer(headers, response.headers, response.length)),
   );
   return varied === response.headers ? response : { ...response, headers: varied };
 }

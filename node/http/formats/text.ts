@@ -5,6 +5,8 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 /** Maximum number of bytes that are read from a body, both before and after decompression. */
 export const TEXT_BYTES_MAX = 1024 * 1024;
 const TEXT_PIECE_BYTES = 8 * 1024;
+/** An application and its web server may both compress. */
+const CODINGS_MAX = 2;
 
 export type Body = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
@@ -32,13 +34,19 @@ export async function* textPieces(body: Body, coding: string): AsyncGenerator<st
       yield decoder.decode(piece.subarray(at, at + TEXT_PIECE_BYTES), { stream: true });
 }
 
-/** Undoes a content coding. Throws if it is unknown. */
-export function decompressed(body: Body, coding: string): Body {
-  if (coding.toLowerCase() === 'identity') return body;
-  const decoder = DECODERS.get(coding.toLowerCase());
-  if (!decoder) throw new PresageError('INPUT_MALFORMED', 'unknown content coding');
+/** Returns a decoder for each coding in a value of Content-Encoding, if all are known. */
+export function decodersOf(codings: string): (() => Transform)[] | undefined {
+  const decoders = codings.split(',').map((coding) => DECODERS.get(coding.trim().toLowerCase()));
+  return decoders.length <= CODINGS_MAX && decoders.every((one) => one !== undefined) ? decoders : undefined;
+}
+
+/** Undoes the codings in a value of Content-Encoding. Throws if one is unknown. */
+export function decompressed(body: Body, codings: string): Body {
+  if (codings.toLowerCase() === 'identity') return body;
+  const decoders = decodersOf(codings);
+  if (!decoders) throw new PresageError('INPUT_MALFORMED', 'unknown content coding');
   // The reader of the returned stream receives all errors.
-  return pipeline(body, decoder(), () => undefined);
+  return decoders.reduceRight<Body>((coded, decoder) => pipeline(coded, decoder(), () => undefined), body);
 }
 
 async function* limited(body: Body): AsyncGenerator<Uint8Array> {

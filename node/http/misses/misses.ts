@@ -28,6 +28,7 @@ import type { AffectedFills } from '../proxy/proxy.ts';
 import { forwardRead } from '../proxy/reads.ts';
 import { isEventStream } from '../semantics/media-types.ts';
 import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
+import { namesStaticText } from '../semantics/offered-codings.ts';
 import { ifRangeMatches, preferredValidator } from '../semantics/validators.ts';
 import { FACTS, unknownPartOf } from '../semantics/variants.ts';
 import { Crossings, isExpected, queueOf, speaksForAll } from './crossings.ts';
@@ -381,10 +382,10 @@ export class Misses implements SliceMisses, AffectedFills {
     if (!request.takesDecoded || plan.isNarrowed || stripped?.expected) return false;
     const { cacheability } = this.#fills;
     if (cacheability.whyUncacheable(resolved.key16)) return false;
-    const held = this.#context.deps.index.get(resolved.key16);
-    return held.length > 0
-      ? held.every((replica) => this.#context.stored(replica).isTransformable)
-      : !cacheability.isFutile(resolved);
+    const held = this.#context.deps.index.get(resolved.key16).map((one) => this.#context.stored(one));
+    if (!held.every((stored) => stored.isTransformable)) return false;
+    if (held.some((stored) => stored.isReusable && stored.status === 200)) return true;
+    return namesStaticText(resolved.key) && !cacheability.isFutile(resolved);
   }
 
   #fillFor({ exchange, stale }: Miss, sent: SharedRequest, plan: MissPlan): FillRequest {

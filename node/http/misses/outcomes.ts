@@ -23,7 +23,7 @@ import { discard } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { passedReply } from '../proxy/pass.ts';
 import { forwardRead, passRange } from '../proxy/reads.ts';
-import { forbidsTransform, isTransformable } from '../semantics/codings.ts';
+import { isTransformable } from '../semantics/codings.ts';
 import { codingOf } from '../semantics/fields.ts';
 import type { CodedResponse } from '../semantics/offered-codings.ts';
 import { offerOf, widenedFor } from '../semantics/offered-codings.ts';
@@ -228,7 +228,8 @@ export class Outcomes {
     const { request } = exchange;
     const lines = widenedFor(codedResponseOf(streaming), request.lines);
     const isUnfit = request.isWidened && lines === request.lines && offerOf(streaming.variant);
-    if (isUnfit && (!leader || needsOwnOffer(streaming))) {
+    // A widened request is repeated as it came if its response must not be decoded, and is not for it alone.
+    if (isUnfit && (!leader || streaming.isReusable)) {
       [request.isWidened, request.keepsOffer] = [false, true];
       return undefined;
     }
@@ -385,10 +386,6 @@ export class Outcomes {
     return this.staleIfErrorReply(held, failure.code, typeof status === 'number' ? status : undefined);
   }
 }
-
-/** Whether a widened request is repeated as it came, because decoding its response would not do. */
-const needsOwnOffer = ({ isReusable, status, headers, file }: Streaming): boolean =>
-  isReusable && (file !== undefined || (status >= 300 && status < 400) || forbidsTransform(headers));
 
 const codedResponseOf = ({ status, variant, headers, length, file }: Streaming): CodedResponse => ({
   status,

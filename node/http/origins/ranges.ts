@@ -3,7 +3,7 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 import type { SlicedFile } from '../../../protocol/core/slices.ts';
 import { retryDelayMs } from '../semantics/date.ts';
 import type { Fields } from '../semantics/fields.ts';
-import { firstOf } from '../semantics/fields.ts';
+import { codingOf, firstOf } from '../semantics/fields.ts';
 import type { ByteRange } from '../semantics/ranges.ts';
 import { rangeIn } from '../semantics/ranges.ts';
 import type { OriginResponse } from './origin.ts';
@@ -39,7 +39,8 @@ export function isVersion(
     ? field('etag')
     : (field('last-modified') ?? (mayOmit && validator));
   const statedCoding = field('content-encoding') ?? (mayOmit ? coding : 'identity');
-  return stated === validator && statedCoding === coding && rangeIn(response)?.size === size;
+  const hasCoding = statedCoding === coding || codingOf(response.headers) === coding;
+  return stated === validator && hasCoding && rangeIn(response)?.size === size;
 }
 
 /** Gives a 206 without Content-Length the length of its range. The body fails if it has another length. */

@@ -27,9 +27,12 @@ const OF_BYTES = new Set(['accept-ranges', 'content-encoding', 'content-length']
 
 /** Whether a complete response is text that may get another coding. An unknown size counts as suitable. */
 export const isTransformable = (fields: Fields, size = 0): boolean =>
-  size <= TEXT_SIZES.most && TEXT.test(firstOf(fields, 'content-type') ?? '') && !forbidsTransform(fields);
+  size <= TEXT_SIZES.most &&
+  TEXT.test(firstOf(fields, 'content-type') ?? '') &&
+  /^(?:identity|br|gzip)$/.test(codingOf(fields)) &&
+  !forbidsTransform(fields);
 
-export const forbidsTransform = (fields: Fields): boolean =>
+const forbidsTransform = (fields: Fields): boolean =>
   fields.some(([name]) => DIGEST.test(name)) ||
   new Directives(linesOf(fields, 'cache-control')).has('no-transform');
 

@@ -137,7 +137,7 @@ export function endToEnd(
 
 /** Returns the content coding of a response, in lower case. Buckets send an empty field for none. */
 export const codingOf = (headers: Fields): string =>
-  firstOf(headers, 'content-encoding')?.toLowerCase() || 'identity';
+  linesOf(headers, 'content-encoding').join(', ').toLowerCase().replaceAll('x-gzip', 'gzip') || 'identity';
 
 export const withoutFields = (fields: Fields, ...names: readonly string[]): Fields =>
   fields.filter(([name]) => !names.includes(name));

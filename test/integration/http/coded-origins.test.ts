@@ -17,14 +17,15 @@ async function start(
     coding = 'gzip',
     coded = gzipSync(body, { level: 1 }),
     fields = {},
-  }: { body?: Buffer; coding?: string; coded?: Buffer; fields?: object } = {},
+    label = coding,
+  }: { body?: Buffer; coding?: string; coded?: Buffer; fields?: object; label?: string | string[] } = {},
   setting: Partial<EdgeSetting> = {},
 ) {
   const origin = await startOrigin(({ headers }, response) => {
     const head = { 'content-type': 'text/html', 'cache-control': 'max-age=100', etag: '"a"', ...fields };
     if (headers['if-none-match']?.endsWith('"a"')) response.writeHead(304, head).end();
     else if (!headers.via && headers['accept-encoding']?.includes(coding))
-      response.writeHead(200, { ...head, etag: 'W/"a"', 'content-encoding': coding }).end(coded);
+      response.writeHead(200, { ...head, etag: 'W/"a"', 'Content-Encoding': label }).end(coded);
     else if (headers.range === 'bytes=10-19')
       response
         .writeHead(206, { ...head, 'content-range': `bytes 10-19/${body.length}` })
@@ -36,12 +37,12 @@ async function start(
     await under.close();
     await origin.close();
   });
-  const get = async (headers: Record<string, string> = {}, path = '/') => {
+  const get = async (headers: Record<string, string> = {}, path = '/index.html') => {
     const answer = await request(under.url + path, { headers });
     const bytes = Buffer.from(await answer.body.arrayBuffer());
     await under.edge.fills.written();
     const coding = answer.headers['content-encoding'] as keyof typeof DECODERS | undefined;
-    const plain = coding ? DECODERS[coding](bytes) : bytes;
+    const plain = [coding ?? []].flat().reduce((coded, name) => DECODERS[name](coded), bytes);
     const {
       statusCode: status,
       headers: { etag },
@@ -108,11 +109,12 @@ describe('An origin that compresses', () => {
 
   it.each<[string, Record<string, string>, string, object]>([
     ['a download', {}, '/table.csv', {}],
-    ['a call of an API', { accept: 'application/json' }, '/', {}],
-    ['a request with a session', { cookie: 'session=1' }, '/', {}],
-    ['a request with no-transform', { 'cache-control': 'no-transform' }, '/', {}],
-    ['a response with no-transform', {}, '/', { 'cache-control': 'max-age=100, no-transform' }],
-    ['a response with a digest', {}, '/', { 'repr-digest': 'sha-256=:AAAA:' }],
+    ['a call of an API', { accept: 'application/json' }, '/a.html', {}],
+    ['a request with a session', { cookie: 'session=1' }, '/a.html', {}],
+    ['a request with no-transform', { 'cache-control': 'no-transform' }, '/a.html', {}],
+    ['a response with no-transform', {}, '/a.html', { 'cache-control': 'max-age=100, no-transform' }],
+    ['a response with a digest', {}, '/a.html', { 'repr-digest': 'sha-256=:AAAA:' }],
+    ['a response that is no text', {}, '/a.html', { 'content-type': 'application/x-tar' }],
   ])('sends its own bytes and strong validator for %s', async (_, headers, path, fields) => {
     const { get } = await start({ fields });
     for (let round = 0; round < 2; round++)
@@ -127,10 +129,33 @@ describe('An origin that compresses', () => {
     expect(offers()).toEqual(['br, gzip', undefined, 'br, gzip']);
   });
 
-  it('sends a text of over 8 MiB as it is, once that size is known', async () => {
+  it('gets no wider offer for a URL that may be a stream, and still sends browsers its compressed page', async () => {
+    const { get, offers } = await start({ fields: { server: 'nginx' } });
+    for (const headers of [{}, BROWSER, {}, BROWSER])
+      expect(await get(headers, '/feed')).toMatchObject({
+        coding: headers === BROWSER ? 'gzip' : undefined,
+        isWhole: true,
+      });
+    expect(offers()).toEqual([undefined, 'br, gzip']);
+  });
+
+  it.each(['max-age=100', 'private'])(
+    'may compress twice, or name gzip otherwise, with %s',
+    async (control) => {
+      const fields = { 'cache-control': control };
+      const twice = await start(
+        { fields, coded: gzipSync(gzipSync(PAGE)), label: ['gzip', 'gzip'] },
+        COMPRESS,
+      );
+      for (const headers of [{}, BROWSER, BROWSER, {}]) expect((await twice.get(headers)).isWhole).toBe(true);
+      const old = await start({ fields, label: 'x-gzip' });
+      expect(await old.get()).toMatchObject({ coding: undefined, isWhole: true });
+    },
+  );
+
+  it('sends a text of over 8 MiB as it is', async () => {
     const { get } = await start({ body: Buffer.alloc(9 << 20, PAGE) });
-    expect(await get()).toMatchObject({ coding: undefined, isWhole: true });
-    await expect.poll(() => get()).toMatchObject({ isWhole: true, etag: '"a"' });
+    expect(await get()).toMatchObject({ coding: undefined, isWhole: true, etag: '"a"' });
     expect(await get(BROWSER)).toMatchObject({ coding: 'gzip', isWhole: true });
   });
 
@@ -141,10 +166,13 @@ describe('An origin that compresses', () => {
       () => brotliCompressSync(Buffer.alloc(32 << 20), { params: { [constants.BROTLI_PARAM_QUALITY]: 4 } }),
     ],
     ['is cut', 'gzip', () => gzipSync(PAGE).subarray(0, -100)],
-  ])('cannot pass off a body that %s as complete', async (_, coding, coded) => {
-    const { get } = await start({ coding, coded: coded() });
-    await expect(get()).rejects.toThrow();
-    await expect.poll(() => get()).toMatchObject({ isWhole: true });
+    ['goes on after its end', 'gzip', () => Buffer.concat([gzipSync(PAGE), Buffer.from('<!-- 0.1 s -->')])],
+  ])('is asked for its own bytes, or cut, if the compressed body %s', async (_, coding, make) => {
+    const coded = make();
+    const { get } = await start({ coding, coded });
+    for (let round = 0; round < 2; round++) expect(await get()).toMatchObject({ isWhole: true, etag: '"a"' });
+    const own = await start({ coding, coded, fields: { 'cache-control': 'private' } });
+    await expect(own.get()).rejects.toThrow();
   });
 
   it('gets Via only from a rule, or with a request that is passed on', async () => {

@@ -256,17 +256,18 @@ export const KINDS: Readonly<Record<string, Kind>> = {
     },
   },
 
-  /** An origin that compresses on request. It may forget Vary. */
+  /** An origin that compresses on request. It may forget Vary, or use the old name of gzip. */
   codings: {
     visits: 14,
     open({ draws, add }) {
       const compressing = (target: string) => {
         const control = lifetime(draws);
         const vary = draws.chance(0.3) ? { vary: 'Accept-Encoding' } : {};
+        const coding = draws.pick(['gzip', 'gzip', 'x-gzip']);
         return add(target, ({ headers }, moment) => {
           const text = edition(target, moment);
           if (!headers['accept-encoding']?.includes('gzip')) return ok(control, text, vary);
-          return ok(control, gzipSync(text), { ...vary, 'content-encoding': 'gzip' });
+          return ok(control, gzipSync(text), { ...vary, 'content-encoding': coding });
         });
       };
       const [script, feed] = [compressing('/assets/app.js'), compressing('/feed')];

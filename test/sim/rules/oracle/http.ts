@@ -65,10 +65,11 @@ export const staleMs = (response: Response, when: 'while-revalidate' | 'if-error
 export const varyOf = ({ headers }: Response): string[] => headers.vary?.toLowerCase().split(', ') ?? [];
 
 export const accepts = ({ headers }: Request, coding: string): boolean =>
-  coding === 'identity' || (headers['accept-encoding'] ?? '').split(/, */).includes(coding);
+  coding === 'identity' ||
+  (headers['accept-encoding'] ?? '').split(/, */).includes(coding.replace(/^x-/, ''));
 
 export const decoded = ({ headers, body }: Response): Buffer =>
-  headers['content-encoding'] === 'gzip' && body.length > 0 ? gunzipSync(body) : body;
+  headers['content-encoding']?.endsWith('gzip') && body.length > 0 ? gunzipSync(body) : body;
 
 /** Returns the range that a request asks for. Its `end` is exclusive, and may be infinite. */
 export function rangeOf({ headers }: Pick<Request, 'headers'>): { start: number; end: number } | undefined {
