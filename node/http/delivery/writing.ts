@@ -36,8 +36,23 @@ export function writeExtent(
     },
   });
   response.writeExtent?.(transit, isLast);
-  if (!transit.isEnded && !response.isRelayed) late = setTimeout(() => response.destroy(), timeoutMs);
+  if (!transit.isEnded && !response.isRelayed) late = deadlineOf(response, timeoutMs);
   return result.promise;
+}
+
+/**
+ * Aborts a response unless the timer is cleared or refreshed. A client that has read a piece of other responses on the same
+ * connection is not late: on a slow link, the images of a page wait long for their turns.
+ */
+function deadlineOf(response: HttpResponse, timeoutMs: number): NodeJS.Timeout {
+  let before = response.connectionBytes ?? 0;
+  const timer = setTimeout(() => {
+    const { connectionBytes = 0 } = response;
+    if (connectionBytes - before < PIECE_BYTES) return response.destroy();
+    before = connectionBytes;
+    timer.refresh();
+  }, timeoutMs);
+  return timer;
 }
 
 async function writeCopies(response: HttpResponse, extent: Extent, timeoutMs: number): Promise<Taken> {
@@ -65,7 +80,7 @@ export async function drained(response: HttpResponse, timeoutMs: number): Promis
   if (response.destroyed || !response.writableNeedDrain) return;
   await new Promise<void>((resolve) => {
     // A queued response waits for an earlier one, which has this timeout too.
-    const late = response.isQueued ? undefined : setTimeout(() => response.destroy(), timeoutMs);
+    const late = response.isQueued || response.isRelayed ? undefined : deadlineOf(response, timeoutMs);
     const done = () => {
       clearTimeout(late);
       response.off('drain', done);

@@ -35,6 +35,10 @@ export class Http2Response extends EventEmitter implements HttpResponse, StreamW
     this.#reset = reset;
   }
 
+  get connectionBytes(): number {
+    return this.#sender.sentBytes;
+  }
+
   writeContinue(): void {
     this.#writeInterim(100, []);
   }

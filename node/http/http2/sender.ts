@@ -68,6 +68,11 @@ export class Sender {
     return this.#frames.length;
   }
 
+  /** Bytes that all streams have sent. */
+  get sentBytes(): number {
+    return this.#turns.sentBytes;
+  }
+
   get followsPriorities(): boolean {
     return this.#turns.followsPriorities;
   }

@@ -92,6 +92,8 @@ export class Http2Streams {
   /** Whether a proxy sends the requests of many people. One of them could then delay the others by claiming urgency. */
   #isShared: boolean | undefined;
   #unsentHitBytes = 0;
+  /** Number of consecutive checks before which no stream has sent anything. */
+  #stalls = 0;
   #lastSeen = 0;
   #initialWindow = DEFAULT_WINDOW;
   #network: string | undefined;
@@ -189,6 +191,7 @@ export class Http2Streams {
   /** Advances the state of a stream after a part of its response has left the queue. */
   onSent(stream: Stream, { type, flags }: OutgoingFrame, length: number): void {
     stream.stalls = 0;
+    this.#stalls = 0;
     this.#host.overhead.earn(length);
     if (type === TYPE.data) stream.writer?.sent(length);
     if (!(flags & FLAG.endStream)) return;
@@ -203,11 +206,13 @@ export class Http2Streams {
     const { clock, timeouts } = this.#deps;
     this.#cancelCheck = clock.after(timeouts.idle.max / STALL_CHECKS, () => {
       this.#cancelCheck = undefined;
+      this.#stalls += 1;
       for (const stream of this.#open.values()) {
         stream.stalls = stream.queue.length > 0 ? stream.stalls + 1 : 0;
-        // On a very slow link, a response must get its turn before it would be taken for stalled.
+        // On a very slow link, a response must get a turn before its client or its origin gives up.
         stream.isOverdue ||= stream.stalls > 1 || this.#deferred.has(stream);
-        if (stream.stalls <= STALL_CHECKS) continue;
+        const awaitsTurn = stream.sendWindow > 0 && this.#stalls <= STALL_CHECKS;
+        if (stream.stalls <= STALL_CHECKS || awaitsTurn) continue;
         timeouts.idle.reject();
         this.#reset(stream.id, ERROR.cancel);
       }

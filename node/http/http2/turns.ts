@@ -29,6 +29,10 @@ export class Turns {
     return this.#waiting.length === 0;
   }
 
+  get sentBytes(): number {
+    return this.#sentBytes;
+  }
+
   add(stream: Stream): void {
     stream.queuedAt = this.#sentBytes;
     this.#waiting.push(stream);

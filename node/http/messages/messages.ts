@@ -74,8 +74,10 @@ export interface HttpResponse {
   readonly writableNeedDrain: boolean;
   /** True while earlier responses on the connection are incomplete. `drain` follows when they are. */
   readonly isQueued?: boolean;
-  /** True if the connection is in another thread, which enforces the deadlines of extents. */
+  /** True if the connection is in another thread, which enforces the deadlines. */
   readonly isRelayed?: boolean;
+  /** Body bytes that the connection has sent for all responses, if several take turns on it. */
+  readonly connectionBytes?: number;
   /** Set if an HTTP thread has sent the head and a part of the body. */
   readonly begun?: BegunFile | undefined;
   /** Whether an HTTP/1.1 connection stays open after this response. */

@@ -6,6 +6,7 @@ import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protoc
 import { leftGarbage } from '../../platform/garbage.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
 import type { ClientChannel, Delivery } from '../delivery/delivery.ts';
+import { drained } from '../delivery/writing.ts';
 import type { BegunFile, HttpRequest, HttpResponse } from '../messages/messages.ts';
 import { ChannelStream } from './channel-stream.ts';
 import { declineExtent, writeLentExtent } from './lent-extents.ts';
@@ -215,8 +216,9 @@ export class Relay {
         void writeLentExtent(this.#link, [channel, response], frame[2], this.#delivery.clientTimeoutMs);
         return;
       case 'wait':
-        if (response.writableNeedDrain) response.once('drain', () => this.#link.send(['drain', channel]));
-        else this.#link.send(['drain', channel]);
+        void drained(response, this.#delivery.clientTimeoutMs).then(
+          () => response.destroyed || this.#link.send(['drain', channel]),
+        );
         return;
       case 'trailers':
         response.addTrailers(frame[2]);

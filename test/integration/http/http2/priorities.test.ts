@@ -110,6 +110,24 @@ describe('HTTP/2 priorities', () => {
     expect(await client.send(...OPEN).outcome(3)).toBe('200');
   });
 
+  it.each([
+    [1_000, '200'],
+    [0, 'stream CANCEL'],
+  ])(
+    'judges waiting responses by their connection, which takes %i bytes at a time',
+    async (bytes, outcome) => {
+      const { client, site } = await connectTo();
+      const many = Array.from({ length: 20 }, (_, n) => ask(1 + 2 * n, 'u=3', '/miss/40000'));
+      client.send(initialWindow(MAX), ...many);
+      await expect.poll(() => site.passed.length, { interval: 5 }).toBe(20);
+      for (let step = 0; step < 16; step++) {
+        await client.send(...(bytes ? [grant(0, bytes)] : [])).roundTrip();
+        await site.clock.advance(IDLE_MS / 8);
+      }
+      expect(await client.send(...OPEN).outcome(39)).toBe(outcome);
+    },
+  );
+
   it('serves an urgent hit while others wait for memory, but keeps a limit', async () => {
     const { client } = await connectTo();
     const many = (first: number, priority: string) =>
