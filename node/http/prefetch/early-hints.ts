@@ -21,6 +21,8 @@ import type { Reader, References } from './reader.ts';
 // with the files that block its first paint. The browser loads them while it waits.
 //
 // - Hints come only from responses that a guest would get from the store now, so they reveal nothing, and purges end them.
+// - They name only files that are stored for all clients. A browser would load any other twice, or before the page has set
+//   the cookie on which it depends.
 // - The final response stays as it is, and never waits for a scan or the disk.
 
 /** Maximum number of links, and length of a target, so that the hints fit into a few packets. */
@@ -64,12 +66,21 @@ export class EarlyHints {
         // Two slashes would start the name of a host.
         const isFit = target.length <= TARGET_MAX && !target.startsWith('//') && !isNeverCached(site, key);
         if (!isFit || links.has(key) || links.size >= LINKS_MAX) continue;
+        const file = resolvedKey(site, { key, key16: key16Of(key, site.secret) });
+        if (!(await this.#isForAll(file))) continue;
         links.set(key, `<${target}>; rel=preload; as=${as}${isCrossOrigin ? '; crossorigin' : ''}`);
-        if (as === 'style') await follow(resolvedKey(site, { key, key16: key16Of(key, site.secret) }), 'css');
+        if (as === 'style') await follow(file, 'css');
       }
     };
     await follow(exchange.resolved, 'html');
     return [...links.values()];
+  }
+
+  async #isForAll({ site, key16 }: Resolved): Promise<boolean> {
+    return (await this.#context.deps.index.load(key16)).some((replica) => {
+      const { status, isReusable, isParticular, names } = this.#context.stored(replica, site);
+      return status === 200 && isReusable && !isParticular && !names.includes('cookie');
+    });
   }
 
   async #blockersOf(

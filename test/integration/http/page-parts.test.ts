@@ -105,6 +105,9 @@ describe('Early hints', () => {
     const { get } = await start({ threads });
     for (const headers of [MEMBER, MEMBER, NAVIGATION]) expect(await get('/', headers)).toBeUndefined();
     await get('/a.css?v=1');
+    // The other files may be personal.
+    expect(await get('/', MEMBER)).toBe(HINTS.split(', ')[0]);
+    for (const path of ['/b.css', '/a.js']) await get(path);
     for (const headers of [NAVIGATION, MEMBER, NAVIGATION, NAVIGATION, MEMBER])
       expect(await get('/', headers)).toBe(HINTS);
     expect(await get('/')).toBeUndefined();
@@ -113,7 +116,7 @@ describe('Early hints', () => {
 
   it('end with the lifetime of that page', async () => {
     const { get, under } = await start();
-    await get('/');
+    for (const path of ['/', '/a.js']) await get(path);
     expect(await get('/', MEMBER)).toBeDefined();
     under.demand.push(61_000);
     expect(await get('/', MEMBER)).toBeUndefined();
@@ -125,6 +128,7 @@ describe('Early hints', () => {
     ['if the origin authorizes each reader', { site: { rules: [{ name: 'all', authorize: 'origin' }] } }],
   ])('are not sent %s', async (_, setting) => {
     const { get } = await start(setting);
+    await get('/a.js');
     for (let round = 0; round < 3; round++) expect(await get('/', NAVIGATION)).toBeUndefined();
   });
 });
