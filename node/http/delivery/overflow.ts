@@ -5,7 +5,7 @@ import { type EdgeRequest, isPrivate } from '../admission/request.ts';
 import type { EdgeContext, HitContext } from '../cache/context.ts';
 import { ownReply, type Reply } from '../cache/reply.ts';
 import { headerOf } from '../messages/messages.ts';
-import { firstOf, withChanges } from '../semantics/fields.ts';
+import { type Fields, firstOf, withChanges } from '../semantics/fields.ts';
 import { FACTS } from '../semantics/variants.ts';
 import { narrowed } from './narrowing.ts';
 import { changesFor, withCors } from './ruled-fields.ts';
@@ -21,6 +21,10 @@ const LINKING_TYPE = /^[^;]*(?:html|[/+]xml|json|css|script|mpegurl)\s*(?:;|$)/i
 const PLAYLIST = /^[^?]*\.(?:m3u8?|mpd)(?:$|\?)/i;
 /** Conditions on headers that a client changes or omits for another host. */
 const CHANGING_HEADER = /^!?(?:cookie|host|origin|referer|sec-fetch)/i;
+/** Headers that a browser sets itself, or that a script may send to another host without a preflight. */
+const PLAIN_HEADER =
+  /^(?::.*|sec-.*|accept(?:-encoding|-language)?|connection|cookie|dnt|host|origin|priority|range|referer|save-data|te|user-agent)$/i;
+const PLAIN_RANGE = /^bytes=\d+-\d*$/;
 
 /** Returns the bytes that a redirect would take off the link, or 0 if the reply is to be sent here. */
 export function overflowingBytes(
@@ -37,7 +41,7 @@ export function overflowingBytes(
   const changes = changesFor(reply, resolved, request, pop) ?? {};
   const fields = withCors(withChanges(reply.fields, changes), resolved, request);
   if (PLAYLIST.test(resolved.path) || LINKING_TYPE.test(firstOf(fields, 'content-type') ?? '')) return 0;
-  if (!canFollow(request, firstOf(fields, 'access-control-allow-origin') === '*')) return 0;
+  if (firstOf(fields, 'set-cookie') !== undefined || !canFollow(request, fields)) return 0;
   const whole = { ...reply, status: 200, body: { size: (file ?? body).size, read: body.read } };
   const { size = 0 } = narrowed(whole, request, deps.clock.now()).body;
   return size > PART_BYTES_MIN ? size : 0;
@@ -74,13 +78,16 @@ function mayMove({ request, resolved }: Admitted): boolean {
 
 /**
  * Whether the client can use a response from another host. A script in a browser needs CORS for all origins, because it
- * sends `Origin: null` after the redirect. An element without CORS, such as a video, refuses ranges from two hosts.
+ * may send `Origin: null` after the redirect. An element without CORS, such as a video, refuses ranges from two hosts, and
+ * so does pdf.js. A frame may refuse another host, and a link with `download` loses its name there.
  */
-function canFollow({ head, range }: EdgeRequest, allowsAllOrigins: boolean): boolean {
-  const has = (name: string): boolean => headerOf(head, name) !== undefined;
-  if (!has('origin') && !headerOf(head, 'user-agent')?.startsWith('Mozilla/')) return true;
+function canFollow({ head, range }: EdgeRequest, fields: Fields): boolean {
+  const hasOrigin = headerOf(head, 'origin') !== undefined;
+  if (!hasOrigin && !headerOf(head, 'user-agent')?.startsWith('Mozilla/')) return true;
   // Browsers state the mode only over TLS.
-  const mode = headerOf(head, 'sec-fetch-mode') ?? (has('origin') || !range ? 'cors' : 'no-cors');
-  // These headers of players would need a preflight.
-  return mode === 'navigate' || (mode === 'cors' && allowsAllOrigins && !has('cmcd-session'));
+  const mode = headerOf(head, 'sec-fetch-mode') ?? (hasOrigin ? 'cors' : undefined);
+  if (mode === 'navigate') return headerOf(head, 'sec-fetch-dest') === 'document';
+  if (mode !== 'cors' || firstOf(fields, 'access-control-allow-origin') !== '*') return false;
+  if (range && (!PLAIN_RANGE.test(range) || firstOf(fields, 'content-type')?.includes('pdf'))) return false;
+  return head.rawHeaders.every((name, at) => at % 2 === 1 || PLAIN_HEADER.test(name));
 }

@@ -1,9 +1,11 @@
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import { withVariables } from '../../../protocol/cluster/charter/variables.ts';
 import { allowedOrigin, corsFields } from '../../../protocol/sites/cors.ts';
+import { hostName } from '../../../protocol/sites/key.ts';
 import type { EdgeRequest, Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { Source } from '../cache/source.ts';
+import { headerOf } from '../messages/messages.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 
 /** Headers that would make an error or overflow redirect of this PoP last in a cache, or unreadable. */
@@ -56,21 +58,43 @@ export function changesFor(
   );
 }
 
-/** Replaces what the origin says about CORS, if a rule has `cors`. */
+/** Returns the origin of a page of this very host, if `overflow` has redirected the request of its script. */
+function redirectedOrigin({ request, resolved }: ResolvedRequest): string | undefined {
+  if (!resolved.effectiveRules.settings.overflow || hostName(request.host) === resolved.name)
+    return undefined;
+  const own = `${request.secure ? 'https' : 'http'}://${resolved.host}`;
+  return headerOf(request.head, 'origin') === own ? own : undefined;
+}
+
+/** Gives a script what it could do before the redirect: ask with credentials, and read all headers. */
+const sameOriginFields = (origin: string, fields: Fields): Fields => [
+  ['vary', 'Origin'],
+  ['access-control-allow-origin', origin],
+  ['access-control-allow-credentials', 'true'],
+  ['access-control-expose-headers', fields.map(([name]) => name).join(', ')],
+];
+
+/** Replaces what the origin says about CORS, if a rule has `cors` or the request was redirected. */
 export function withCors(
   fields: Fields,
   resolved: Resolved | undefined,
   request: EdgeRequest | undefined,
 ): Fields {
   const cors = resolved?.effectiveRules.settings.cors;
-  if (!cors) return fields;
-  const own = corsFields(cors, { method: request?.method ?? '', raw: request?.head.rawHeaders ?? [] });
+  const origin = request?.method === 'GET' && resolved && redirectedOrigin({ request, resolved });
+  const own = origin
+    ? sameOriginFields(origin, fields)
+    : cors && corsFields(cors, { method: request?.method ?? '', raw: request?.head.rawHeaders ?? [] });
+  if (!own) return fields;
   return [...fields.filter(([name]) => !name.startsWith('access-control-')), ...own];
 }
 
 /** Whether the rules give a request another head than most requests for its response. */
-export function hasOwnHead({ request: { method, head }, resolved }: ResolvedRequest): boolean {
-  const { showsAddress, settings } = resolved.effectiveRules;
+export function hasOwnHead(requested: ResolvedRequest): boolean {
+  const { method, head } = requested.request;
+  const { showsAddress, settings } = requested.resolved.effectiveRules;
   const origin = settings.cors && allowedOrigin(settings.cors, { method, raw: head.rawHeaders });
-  return showsAddress || (origin !== undefined && origin !== '*');
+  return (
+    showsAddress || (origin !== undefined && origin !== '*') || redirectedOrigin(requested) !== undefined
+  );
 }

@@ -78,11 +78,28 @@ it('serves a miss, redirects the next request, and serves that under the other n
   expect(moved.body.equals(BODY)).toBe(true);
 });
 
+it('lets only a script of the same host read a redirected response with credentials', async () => {
+  const own = `http://${HOST}`;
+  for (const origin of [own, own, 'null', own, 'http://other.test']) {
+    const { headers } = await get('/cors', { ...SCRIPT, host: OTHER, origin });
+    await under.edge.fills.written();
+    expect(headers['access-control-allow-origin']).toBe(origin === own ? own : '*');
+    expect(headers['access-control-allow-credentials']).toBe(origin === own ? 'true' : undefined);
+  }
+  const { headers } = await get('/cors', { ...SCRIPT, host: OTHER, origin: own, range: 'bytes=0-9' });
+  expect(headers['access-control-expose-headers']).toContain('content-range');
+});
+
 it.each<[number, string, Headers]>([
   [307, '/file', { range: 'bytes=1000-' }],
   [307, '/stripped', { cookie: 'session=1' }],
   [307, '/cors', SCRIPT],
-  [307, '/file', { ...SCRIPT, 'sec-fetch-mode': 'navigate' }],
+  [307, '/file', { ...SCRIPT, 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'document' }],
+  [200, '/file', { ...SCRIPT, 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'iframe' }],
+  [307, '/cors', { ...SCRIPT, range: 'bytes=0-49999' }],
+  [206, '/cors', { ...SCRIPT, range: 'bytes=-50000' }],
+  [200, '/cors', { ...SCRIPT, 'sentry-trace': '1' }],
+  [200, '/cors', { 'user-agent': 'Mozilla/5.0' }],
   [206, '/file', { range: 'bytes=0-999' }],
   [304, '/file', { 'if-none-match': '*' }],
   [200, '/file', { cookie: 'session=1' }],
