@@ -15,6 +15,8 @@ export interface Reply {
   readonly fields: Fields;
   readonly body: BodySource;
   readonly source: Source;
+  /** Set if no cache behind this PoP may store it, whatever the origin and the rules say. */
+  readonly isPrivate?: boolean;
   /** Replaces the Age in `fields`, seconds. */
   readonly age?: number | undefined;
   /** When the origin sent a response that is not stored as a replica yet, demand ms. */

@@ -183,12 +183,17 @@ export class SpotChecks implements Chooser {
       });
     // An open page needs the script that a deploy has removed.
     if (!actual?.body.bytes || outlives(check.resolved, check.stored, actual)) return hit;
+    // The origin may be unable to read what a rule keeps from it, such as long cookies.
+    if (isInconclusive(check, actual) && !isRefusal(actual.status)) return hit;
     exchange.request.restore();
     return {
       status: actual.status,
       fields: withRuledVary(actual, exchange.resolved.effectiveRules.settings.key),
       body: { ...bodyInMemory(actual.body.bytes), size: undefined, isPassed: true },
       source: { kind: 'pass', why: 'bypass', originStatus: actual.status, detail: 'spot-check' },
+      // A cache behind this PoP relies on the rules that keep a client's cookies from the origin.
+      isPrivate:
+        exchange.request.isIdentified && !(hit.body.whole && actual.body.bytes.equals(hit.body.whole)),
     };
   }
 
@@ -258,7 +263,7 @@ export class SpotChecks implements Chooser {
     // The origin refuses this address, with or without its cookies, while the cache serves it.
     if (isRefusal(status) && status === control.fingerprint.status && held.fingerprint.status < 400)
       return { cause: 'request', traits: [] };
-    if (isInconclusive(check, control)) return undefined;
+    if (isInconclusive(check, control.fingerprint)) return undefined;
     if (new Noise(control).beyond(actual, echoesOf(check)).length === 0) return { cause: 'time' };
     // Any client can make an origin refuse its cookies, so this raises no alarm.
     if (status >= 400) return undefined;
@@ -288,7 +293,7 @@ export class SpotChecks implements Chooser {
     }
     for (let sent = 0; noise && !isProblem && sent < CONTROLS; sent += 1) {
       const control = await this.#control(check);
-      if (!control || isInconclusive(check, control)) return;
+      if (!control || isInconclusive(check, control.fingerprint)) return;
       if (noise.beyond(control).length > 0) return record.refute(compared, cause);
     }
     record.confirm(compared, cause, now);
@@ -324,6 +329,6 @@ export class SpotChecks implements Chooser {
 const echoesOf = ({ resolved, removed }: Check): readonly string[] =>
   resolved.effectiveRules.settings.key?.query ? [] : removed;
 
-/** Whether a firewall may have blocked a control request, which then proves nothing about the page. */
-const isInconclusive = ({ stored }: Check, { fingerprint: { status } }: CheckSample): boolean =>
+/** Whether a firewall may have blocked a request, which then proves nothing about the page. */
+const isInconclusive = ({ stored }: Check, { status }: Pick<Observed, 'status'>): boolean =>
   status >= 400 && ![404, 410, stored.status].includes(status);

@@ -39,7 +39,7 @@ export function headOf(
   let via = '';
   let cacheStatus = '';
   let unkeyed = '';
-  for (const [name, value] of resolved && isPrivate(resolved) && !source.error
+  for (const [name, value] of reply.isPrivate || (resolved && isPrivate(resolved) && !source.error)
     ? markPrivate(fields)
     : fields) {
     if (name === 'via') via += `${value}, `;

@@ -13,3 +13,19 @@ it('A spot check leaves its client the script that a deploy has removed', async 
   }
   expect(crowd.counts.origin).toBe(2);
 });
+
+it.each<[string, Page, string, string]>([
+  ['keeps a page for a cookie out of further caches', { body: 'member' }, 'member', 'max-age=600, private'],
+  ['costs no page if the origin cannot read the cookies', { body: '', status: 400 }, 'guest', 'max-age=600'],
+])('A spot check %s', async (_, own, body, control) => {
+  const crowd = await Crowd.start('stripCookies = true', ({ cookies }) => ({
+    ...(cookies.user ? own : { body: 'guest' }),
+    headers: { 'cache-control': 'max-age=600' },
+  }));
+  onTestFinished(() => crowd.under.close());
+  const visitor = { ...crowd.visitor(1), cookies: { user: 'a' } };
+  let last = await crowd.get(visitor, '/page');
+  while (crowd.counts.origin === 1 && crowd.counts.requests < 1_000) last = await crowd.get(visitor, '/page');
+  expect(crowd.counts.origin).toBeGreaterThan(1);
+  expect([String(last.body), last.headers.get('cache-control')]).toEqual([body, control]);
+});
