@@ -1,6 +1,6 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
+import { accessSync, constants, existsSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { text as readAll } from 'node:stream/consumers';
 import type { Command } from 'commander';
@@ -46,8 +46,8 @@ interface JoinOptions extends ServiceOptions {
 export function joinCommand(command: Command, io: CommandIo): void {
   command
     .description(
-      'Do the first half of `start --join`: put the key and the documents of this PoP into its data directory. A token for a name needs nothing else. With another ' +
-        'token, request a certificate, and wait for `presage keys approve`; without --address, request the address from ' +
+      'Do the first half of `start --join`: write the key and the documents of this PoP. A token for a name needs nothing ' +
+        'else. With another token, request a certificate, and wait for `presage keys approve`; without --address, request the address from ' +
         'which this machine reaches the cluster. The same token again changes nothing, and a new one renews the certificate.',
     )
     .argument('<TOKEN>', 'Token from `presage invite` or `presage keys invite`; - for standard input')
@@ -55,9 +55,9 @@ export function joinCommand(command: Command, io: CommandIo): void {
   withService(command)
     .option(
       '--dir <DIR>',
-      'Directory with presage.toml, or for a new one with the key and the documents beside it',
+      'Directory for presage.toml, the key and the documents [those of the service, or .]. A PoP that has joined keeps its places',
     )
-    .option('--data-dir <DIR>', 'Data directory of the daemon [that of the service, or .presage]')
+    .option('--data-dir <DIR>', 'Data directory of the daemon [that of the service, or DIR/.presage]')
     .option(
       '--listen <HOST[:PORT]>',
       'Address for other PoPs (p2p.listen). May be repeated',
@@ -131,7 +131,8 @@ async function run(text: string, options: JoinOptions, io: CommandIo): Promise<v
 function findPlace(options: JoinOptions, io: CommandIo) {
   const given = resolve(io.cwd, options.dir ?? '.');
   const has = (name: string) => existsSync(join(given, name));
-  const isService = !options.dir && !has(CONFIG_FILE) && !has(FILES.key) && meansService(options, io);
+  const isChosen = options.dir || has(CONFIG_FILE) || has(FILES.key) || given === dirname(SERVICE.file);
+  const isService = !isChosen && meansService(options, io) && isWritable(dirname(SERVICE.file));
   const config = isService ? SERVICE.file : join(given, CONFIG_FILE);
   const hasConfig = existsSync(config);
   const named = options.dataDir ?? (io.env.PRESAGE_DATA_DIR || undefined);
@@ -142,17 +143,24 @@ function findPlace(options: JoinOptions, io: CommandIo) {
     cwd: config === SERVICE.file ? SERVICE.dataDir : given,
   };
   let pop = loadConfig(sources);
-  // Earlier releases have put the files into --dir, where scripts expect them.
-  let isInDir = has(FILES.key) || (options.dir !== undefined && !hasConfig);
   try {
     if (hasConfig) pop = loadConfig({ ...sources, file: config });
   } catch (error) {
     if (isService) throw error;
     io.stderr.write(`warning: ${printable(coded(error).message)}\n`);
-    isInDir = true;
   }
-  const files = isInDir && !pop.cluster.certificate ? filesIn(given) : filesOf(pop);
+  // Scripts expect the files in --dir, where they also outlast the data directory.
+  const files = isService || pop.cluster.certificate ? filesOf(pop) : filesIn(given);
   return { config, pop, files, isService };
+}
+
+function isWritable(path: string): boolean {
+  try {
+    accessSync(path, constants.W_OK);
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 async function joinApproved(

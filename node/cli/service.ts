@@ -59,7 +59,7 @@ export async function startService(
   if (!cluster.certificate && !origin && !tables.values.sites)
     throw refusal(
       'no site is configured',
-      `Add --origin URL or --join TOKEN, or write [[sites]] into ${SERVICE.file}.`,
+      `Add --origin URL or --join TOKEN. Or run \`presage join\` first, or write [[sites]] into ${SERVICE.file}.`,
     );
 
   const isChanged = before === undefined || !isDeepStrictEqual(table, written);

@@ -18,8 +18,9 @@ import type { CommandIo } from '../../platform/terminal.ts';
 import { FILES, filesIn, PopDirectory, type PopFiles } from './pop-directory.ts';
 
 // A PoP joins in the same way for `presage join`, for `start --join`, and when it founds a cluster. Its key and documents
-// go into the folder `cluster` of its data directory. The presage.toml there comes last, and makes it a member from its
-// next start on. That file has only what the PoP cannot find out again: see `implied-settings.ts`.
+// go into the folder `cluster` of its data directory, or into the --dir of `join`. The presage.toml beside them comes last,
+// and makes it a member from its next start on. That file has only what the PoP cannot find out again: see
+// `implied-settings.ts`.
 
 /** Returns the files that a configuration names, or else those of a PoP that joins with this data directory. */
 export function filesOf({ dataDir, cluster: { key, certificate, charter, founders } }: Config): PopFiles {

@@ -34,6 +34,8 @@ async function run(cwd: string, ...args: string[]): Promise<string> {
   expect(code, said).toBe(0);
   return said;
 }
+const start = (cwd: string) =>
+  joinAtStart(tokenOf('a'), loadConfig({ cwd: at(cwd) }), commandIo({ out: '', err: '' }));
 const keys = (line: string) => run('.', 'keys', ...line.split(' '), '--dir', at('operator'));
 
 async function valuesOf(sources: ConfigSources = {}) {
@@ -53,26 +55,19 @@ beforeEach(async () => {
 describe('A PoP that joins', () => {
   it('gets the same files from `join` as from `start --join`, and none has its address', async () => {
     await run('pop', 'join', tokenOf('a'));
-    await joinAtStart(tokenOf('a'), loadConfig({ cwd: at('other') }), commandIo({ out: '', err: '' }));
-    const [joined, started] = ['pop', 'other'].map((name) =>
-      readdirSync(at(name, '.presage/cluster')).map((file) =>
-        readFileSync(at(name, '.presage/cluster', file), 'utf8'),
-      ),
-    );
-    expect(joined).toEqual(started);
-    expect(readFileSync(at(SETTINGS), 'utf8')).not.toMatch(/listen =|announce/);
+    await start('other');
+    const read = (folder: string, file: string) => readFileSync(at(folder, file), 'utf8');
+    for (const file of ['pop.key', 'pop.pem', 'charter.pem'])
+      expect(read('pop', file)).toBe(read('other/.presage/cluster', file));
+    for (const folder of ['pop', 'other/.presage/cluster'])
+      expect(read(folder, 'presage.toml')).not.toMatch(/listen =|announce/);
   });
 
   it('takes listeners and its public address from the certificate, however it is started', async () => {
-    await run('pop', 'join', tokenOf('a'));
+    await start('pop');
     await run('.', 'join', tokenOf('a'), '--dir', 'apart');
-    const file = at('pop/presage.toml');
-    for (const sources of [
-      {},
-      { file },
-      { file, flags: { 'data-dir': 'x' } },
-      { file: at('apart/presage.toml') },
-    ])
+    const file = at('apart/presage.toml');
+    for (const sources of [{}, { file }, { file, flags: { 'data-dir': 'x' } }])
       expect(await valuesOf(sources)).toMatchObject({
         'http.listen': expect.stringMatching(/^http:\/\/0.0.0.0:80, ?https:\/\/0.0.0.0:443$/),
         'p2p.announce': expect.stringMatching(`^/ip4/${PUBLIC}/tcp/7400`),
@@ -81,7 +76,7 @@ describe('A PoP that joins', () => {
   });
 
   it('follows a new address, which the operator must also give to the DNS provider', async () => {
-    await run('pop', 'join', tokenOf('a'));
+    await start('pop');
     expect(await keys('renew a --address 127.0.0.1')).toContain(
       `${PUBLIC} for a.ns.cdn.test: change it to 127.0.0.1`,
     );
@@ -92,7 +87,7 @@ describe('A PoP that joins', () => {
   });
 
   it('keeps what an earlier release has written, also when it joins again', async () => {
-    await run('pop', 'join', tokenOf('a'));
+    await start('pop');
     const earlier = readFileSync(at(SETTINGS), 'utf8').replace('autoListen = "on"\n', '');
     writeFileSync(at(SETTINGS), `${earlier}\n[dns]\nlisten = "${PUBLIC}:53"\n`);
     await keys('invite a --days 9');
@@ -105,7 +100,7 @@ describe('A PoP that joins', () => {
     const server = createServer().listen(taken);
     onTestFinished(() => void server.close());
     await keys(`invite a --http ${taken} --https ${free}`);
-    await run('pop', 'join', tokenOf('a'));
+    await start('pop');
     appendFileSync(at(SETTINGS), `\n[dns]\nlisten = "${PUBLIC}:${free}"\n`);
     const open = async (flags = {}) =>
       withoutUnbindable(await explainPop({ cwd: at('pop'), flags }), await KeptSockets.open({}, silentLog));
