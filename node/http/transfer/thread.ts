@@ -13,6 +13,7 @@ import { ChunkBuffers } from './buffers.ts';
 import { PeerConnection, type TransferAddress } from './connection.ts';
 import { type ServerOptions, TransferServer } from './server.ts';
 import { SharedFiles } from './shared-files.ts';
+import type { HandedSockets } from './waiting-port.ts';
 
 /** Number of pending requests per connection at which another connection is opened. */
 const LOAD_MAX = 2;
@@ -51,10 +52,11 @@ export class TransferThread {
   #options: ServerOptions | undefined;
   #server: TransferServer | undefined;
 
-  /** Serves peers at an address; returns the port. */
+  /** Serves peers at an address, or on the sockets of the main thread. Returns the port. */
   async start(
     options: ServerOptions,
-    listen: TransferAddress | undefined,
+    peers: readonly TransferPeer[],
+    listen: TransferAddress | HandedSockets | undefined,
   ): Promise<number | TransferFailure> {
     this.#options = options;
     this.#server = new TransferServer(options, {
@@ -63,8 +65,9 @@ export class TransferThread {
       arriving: (content) => this.#arriving.get(content),
       partial: (content) => this.#files.get(`${this.#assemblers.get(content)}`),
     });
+    for (const peer of peers) this.admit(peer);
     try {
-      return listen ? await this.#server.listen(listen.host, listen.port) : 0;
+      return listen ? await this.#server.listen(listen) : 0;
     } catch (error) {
       return { code: 'CONFIG_INVALID', message: (error as Error).message };
     }

@@ -8,6 +8,7 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Log } from '../../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { Transfers } from '../../../protocol/core/ports/transfers.ts';
+import { untilTick } from '../../../protocol/core/ports/waiting.ts';
 import { publishReport } from '../../platform/thread-report.ts';
 import type { BlobPlace } from '../../storage/blobs/chunk-file.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
@@ -15,9 +16,11 @@ import type { TransferAddress } from './connection.ts';
 import type { ServerOptions } from './server.ts';
 import type { TransferPeer, TransferThread } from './thread.ts';
 import { issueToken } from './token.ts';
+import { WaitingPort } from './waiting-port.ts';
 
 // Transfers blobs between PoPs over HTTPS, on a port of their own. Bulk data would compete with clients and consensus
-// for the main thread, so a worker thread does this work. It is restarted if it dies.
+// for the main thread, so a worker thread does this work. It takes 19 MiB, so it starts with the first transfer or
+// connection. It is restarted if it dies.
 //
 // PoP A wants a blob that B stores. Over libp2p, B gives A a token (`permit`). A then requests the chunks from B's
 // transfer port, as ranges of `GET /HASH`. The longer the round trip, the more connections A uses, up to four. B can
@@ -62,7 +65,9 @@ export class HttpsTransfers implements Transfers {
   readonly #peers = new Map<PopId, TransferPeer>();
   readonly #problems = new Map<PopId, ErrorCode>();
   #listen: TransferAddress | undefined;
+  #port: WaitingPort | undefined;
   #thread: Thread<TransferThread> | undefined;
+  #hasStarted = false;
   #closed = false;
   #cancelReport: (() => void) | undefined;
 
@@ -76,8 +81,7 @@ export class HttpsTransfers implements Transfers {
   /** Throws `CONFIG_INVALID` if the address cannot be listened on. */
   static async start(options: TransferOptions, deps: TransferDeps): Promise<HttpsTransfers> {
     const transfers = new HttpsTransfers(options, deps);
-    await transfers.#start();
-    transfers.#scheduleReport();
+    if (options.listen) await transfers.#open(options.listen);
     return transfers;
   }
 
@@ -104,11 +108,14 @@ export class HttpsTransfers implements Transfers {
   permit(pop: PopId, content: BlobHash): string {
     const peer = this.#peers.get(pop);
     if (!peer) throw new PresageError('PEER_UNKNOWN', 'the record of the peer names no certificate');
+    this.#demand();
     return issueToken(this.#options.secret, peer.fingerprint, content);
   }
 
   prepare(pop: PopId): void {
-    void this.#thread?.remote.prepare(pop, this.#connectionsTo(pop)).catch(() => undefined);
+    void this.#demand()
+      ?.remote.prepare(pop, this.#connectionsTo(pop))
+      .catch(() => undefined);
   }
 
   async fetch(
@@ -118,8 +125,8 @@ export class HttpsTransfers implements Transfers {
     signal?: AbortSignal,
     forwardable?: () => void,
   ): Promise<number> {
-    if (!this.#thread) throw new PresageError('WORKER_FAILED');
-    const { remote } = this.#thread;
+    const remote = this.#demand()?.remote;
+    if (!remote) throw new PresageError('WORKER_FAILED');
     const fetching = remote.fetch(pop, this.#connectionsTo(pop), token, chunk);
     // If the thread fails, so does the fetch.
     if (forwardable)
@@ -149,29 +156,47 @@ export class HttpsTransfers implements Transfers {
     this.#cancelReport?.();
     await this.#thread?.remote.close().catch(() => undefined);
     await this.#thread?.terminate();
+    this.#port?.close();
+    this.#port = undefined;
   }
 
   #connectionsTo(pop: PopId): number {
     return Math.min(CONNECTIONS_MAX, 1 + Math.floor((this.#deps.roundTripMs(pop) ?? 0) / FILLED_MS));
   }
 
-  async #start(): Promise<void> {
+  async #open(address: TransferAddress): Promise<void> {
+    this.#port = await WaitingPort.open(address, () => this.#demand());
+    this.#listen = { ...address, port: this.#port?.port ?? (await this.#start()) };
+  }
+
+  /** Returns the thread, which the first call starts. It is undefined while a dead one awaits its replacement. */
+  #demand(): Thread<TransferThread> | undefined {
+    if (!this.#hasStarted && !this.#closed) this.#start().catch((error: unknown) => this.#replace(error));
+    return this.#thread;
+  }
+
+  /** Returns the number of the port. The thread takes calls immediately, and runs them once it has started. */
+  async #start(): Promise<number> {
+    this.#hasStarted = true;
+    const listen = this.#port?.handOver() ?? this.#listen;
     const thread = (this.#deps.startThread ?? startTransferThread)();
-    const port = await thread.remote.start(this.#options, this.#listen);
+    this.#thread = thread;
+    const port = await thread.remote.start(this.#options, [...this.#peers.values()], listen).catch(coded);
     if (typeof port === 'object') {
+      this.#thread = undefined;
       await thread.terminate();
       throw new PresageError(port.code, `p2p.transfer: ${port.message}`);
     }
-    if (this.#listen) this.#listen = { ...this.#listen, port };
-    this.#thread = thread;
-    for (const peer of this.#peers.values()) await thread.remote.admit(peer);
+    this.#scheduleReport();
     thread.died.catch((error: unknown) => {
       this.#thread = undefined;
-      if (!this.#closed) this.#replace(error);
+      this.#replace(error);
     });
+    return port;
   }
 
   #replace(error: unknown): void {
+    if (this.#closed) return;
     this.#deps.metrics.count('errors_total', { code: 'WORKER_FAILED' });
     this.#deps.log.error('transfer thread died; restarting it', { error: coded(error).message });
     this.#deps.clock.after(RESTART_MS, () => {
@@ -180,10 +205,12 @@ export class HttpsTransfers implements Transfers {
   }
 
   #scheduleReport(): void {
-    this.#cancelReport = this.#deps.clock.after(REPORT_MS, async () => {
+    this.#cancelReport?.();
+    if (this.#closed) return;
+    this.#cancelReport = this.#deps.clock.after(untilTick(this.#deps.clock, REPORT_MS), async () => {
       const report = await this.#thread?.remote.report().catch(() => undefined);
       if (report) publishReport(report, this.#deps.metrics, this.#deps.log);
-      if (!this.#closed) this.#scheduleReport();
+      this.#scheduleReport();
     });
   }
 }

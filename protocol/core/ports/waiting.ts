@@ -28,3 +28,18 @@ export function atMost<T>(clock: Clock, ms: number, promise: Promise<T>): Promis
 /** Resolves after `ms` of real time. */
 export const sleep = (clock: Pick<Clock, 'after'>, ms: number): Promise<void> =>
   new Promise((resolve) => void clock.after(ms, resolve));
+
+/** Periodic work runs at multiples of this time, ms. */
+const GRID_MS = 500;
+
+/**
+ * Returns the delay until the next round of periodic work: `intervalMs`, moved by up to half of `GRID_MS`. The rounds of all
+ * such work then coincide, so an idle process wakes up once for them.
+ */
+export function untilTick(clock: Pick<Clock, 'monotonic'>, intervalMs: number): number {
+  const gridMs = Math.min(intervalMs, GRID_MS);
+  const now = clock.monotonic();
+  return intervalMs % gridMs === 0
+    ? Math.ceil(gridMs * Math.round((now + intervalMs) / gridMs) - now)
+    : intervalMs;
+}

@@ -1,4 +1,5 @@
 import { spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { rm, symlink, writeFile } from 'node:fs/promises';
 import { connect as connectTcp, type Socket } from 'node:net';
 import { join } from 'node:path';
@@ -54,6 +55,16 @@ describe('HttpsTransfers', () => {
     await fetchAll(client, server, manifest, encrypted);
     expect((await collect(client.blobs.read(manifest.hash))).equals(bytes)).toBe(true);
     await client.blobs.delete(manifest.hash);
+  });
+
+  it('serves the connection that starts its thread, and frees the port when it closes', async () => {
+    const pop = await openTransferPop(9);
+    const address = { ...pop.transfers.address!, rejectUnauthorized: false };
+    const sockets = [connect(address), connect(address)];
+    await Promise.all(sockets.map((socket) => once(socket, 'secureConnect')));
+    for (const socket of sockets) socket.destroy();
+    await pop.close();
+    await expect(once(connectTcp(address), 'connect')).rejects.toThrow('ECONNREFUSED');
   });
 
   it('compresses chunks that shrink, and verifies their plain bytes', async () => {
@@ -147,6 +158,8 @@ describe('HttpsTransfers', () => {
     };
     const pop = await openTransferPop(3, { startThread: start });
     introduce(pop, server);
+    expect(threads).toEqual([]);
+    pop.transfers.prepare(server.pop);
     await threads[0]?.terminate();
     await until('the thread is replaced', () => threads.length === 2);
     for (let failed = true; failed; ) {
