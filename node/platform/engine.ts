@@ -17,15 +17,21 @@ export function tuneCompilers(): void {
  */
 export function tuneHeaps(totalBytes: number): () => void {
   const pace = new HeapPace(totalBytes);
-  const flags = new Map<string, number>();
-  const set = (flag: string, value: number) => {
-    if (flags.get(flag) !== value) setFlagsFromString(`--${flag}=${value}`);
+  const flags = new Map<string, number | boolean>();
+  const set = (flag: string, value: number | boolean) => {
+    const text = typeof value === 'number' ? `--${flag}=${value}` : `--${value ? '' : 'no-'}${flag}`;
+    if (flags.get(flag) !== value) setFlagsFromString(text);
     flags.set(flag, value);
   };
   const adjust = () => {
-    const { percent, youngBytes } = pace.room(performance.now(), () => residentBytes() ?? totalBytes);
+    const { percent, youngBytes, isParallel } = pace.room(
+      performance.now(),
+      () => residentBytes() ?? totalBytes,
+    );
     const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
     set('heap-growing-percent', percent);
+    set('parallel-scavenge', isParallel);
+    set('concurrent-array-buffer-sweeping', isParallel);
     // V8 reads the maximum size only at its start, but the growth factor in each collection.
     set('semi-space-growth-factor', (young?.space_size ?? 0) < youngBytes ? 2 : 1);
   };

@@ -4,12 +4,18 @@ export interface HeapRoom {
   readonly percent: number;
   /** Size from which the young generation no longer grows. On a large machine, V8 would take 128 MiB. */
   readonly youngBytes: number;
+  /** Whether other threads help to collect it. For a small one, waking them costs more than they save. */
+  readonly isParallel: boolean;
 }
 
 const MIB = 1024 * 1024;
-const QUIET: HeapRoom = { percent: 30, youngBytes: 12 * MIB };
-/** With the room of a quiet PoP, one that is busy with misses spends a fifth of its time on collections. */
-const BUSY: HeapRoom = { percent: 100, youngBytes: 48 * MIB };
+const QUIET: HeapRoom = { percent: 30, youngBytes: 12 * MIB, isParallel: false };
+/**
+ * With the room of a quiet PoP, one that is busy with misses spends a fifth of its time on collections. The growth also
+ * counts the bodies in memory and the preallocated tables, which together are larger than the heap. So twice this room
+ * would cost about 100 MiB, and save less than a tenth of the time.
+ */
+const BUSY: HeapRoom = { percent: 50, youngBytes: 24 * MIB, isParallel: true };
 /** A PoP is busy after two full collections within this time, or two of the young generation, real ms. */
 const BETWEEN_MS = { full: 3_000, young: 200 };
 /** Time for which it then stays so, real ms. */
@@ -35,7 +41,7 @@ export class HeapPace {
 
   room(now: number, residentBytes: () => number): HeapRoom {
     const isBusy = now < this.#busyUntil && residentBytes() < SHARES.resident * this.#totalBytes;
-    const { percent, youngBytes } = isBusy ? BUSY : QUIET;
-    return { percent, youngBytes: Math.min(youngBytes, SHARES.young * this.#totalBytes) };
+    const room = isBusy ? BUSY : QUIET;
+    return { ...room, youngBytes: Math.min(room.youngBytes, SHARES.young * this.#totalBytes) };
   }
 }

@@ -9,7 +9,7 @@ it('heaps get more room only while full collections are frequent and memory is p
   for (const now of [1_000, 11_000, 21_000]) pace.collected('full', now);
   expect(percentAt(21_000)).toBe(30);
   pace.collected('full', 22_000);
-  expect([percentAt(22_000), percentAt(22_000, 2 * GIB), percentAt(90_000)]).toEqual([100, 30, 30]);
+  expect([percentAt(22_000), percentAt(22_000, 2 * GIB), percentAt(90_000)]).toEqual([50, 30, 30]);
 });
 
 it('the young generation grows while it is collected five times a second', () => {
@@ -18,5 +18,5 @@ it('the young generation grows while it is collected five times a second', () =>
   for (const now of [1_000, 2_000, 3_000]) pace.collected('young', now);
   expect(youngMibAt(3_000)).toBe(12);
   pace.collected('young', 3_100);
-  expect([youngMibAt(3_100), youngMibAt(90_000)]).toEqual([48, 12]);
+  expect([youngMibAt(3_100), youngMibAt(90_000)]).toEqual([24, 12]);
 });
