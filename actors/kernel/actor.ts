@@ -67,7 +67,7 @@ export interface ActorContext<M> {
   serve<R>(handle: () => R | Promise<R>): Promise<R>;
   /** Calls `send` after `delayMs`. Returns a function that cancels the timer. */
   schedule(delayMs: number, message: M): () => void;
-  /** Sends `message` every `intervalMs`, unless the mailbox is full. Returns a function that cancels the timer. */
+  /** Sends `message` every `intervalMs` (see `untilTick`), unless the mailbox is full. Returns a function that cancels the timer. */
   every(intervalMs: number, message: M): () => void;
 }
 

@@ -2,6 +2,7 @@ import { coded, PresageError } from '../../protocol/core/errors.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../protocol/core/ports/metrics.ts';
+import { untilTick } from '../../protocol/core/ports/waiting.ts';
 import type { ActorContext, ActorRef, ActorReply, Behavior, CreateBehavior, MailboxPolicy } from './actor.ts';
 import { type Envelope, Mailbox } from './mailbox.ts';
 
@@ -231,7 +232,7 @@ export class Cell<M> implements ActorRef<M> {
       this.#timers.delete(end);
     };
     const arm = () => {
-      cancel = this.#deps.clock.after(delayMs, () => {
+      cancel = this.#deps.clock.after(repeat ? untilTick(this.#deps.clock, delayMs) : delayMs, () => {
         if (repeat) arm();
         else this.#timers.delete(end);
         fire();

@@ -84,7 +84,7 @@ const GATHER_MS = 20;
  * Interval between connection checks, ms. After three failures in a row, including the disconnect itself, DNS avoids
  * the PoP.
  */
-const CONNECTION_CHECK_MS = 400;
+const CONNECTION_CHECK_MS = 500;
 /** Interval between two measurements of the load, ms, unless an epoch is shorter. */
 export const MEASURE_MS = 10_000;
 /** Number of intervals for which a report counts, so that one may be lost. */
@@ -184,7 +184,7 @@ class Router implements Behavior<Message> {
       case 'tick':
         this.#members.review();
         this.#report();
-        this.#rebuildSoon();
+        this.#rebuild();
         return;
       case 'rebuild':
         this.#gathering = false;

@@ -1,5 +1,6 @@
 import { META } from '../../actors/services/storage/meta.ts';
 import type { Database, Table } from '../../protocol/core/ports/database.ts';
+import { untilTick } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 
 /** Interval of the readings, and the difference between wall clock and monotonic clock that counts as a step, ms. */
@@ -75,7 +76,7 @@ export class ClockWatch {
       this.#stepped(stepMs);
     }
     if (hasStepped || this.#last.monotonic >= this.#savedAt + SAVE_MS) this.#save();
-    this.#cancel = clock.after(READ_MS, () => this.#read());
+    this.#cancel = clock.after(untilTick(clock, READ_MS), () => this.#read());
   }
 
   /** A failure is ignored, because the next reading is saved again. */

@@ -29,6 +29,7 @@ import type { PopId } from '../../protocol/core/ids.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Database } from '../../protocol/core/ports/database.ts';
 import type { Transfers } from '../../protocol/core/ports/transfers.ts';
+import { untilTick } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { HISTORY_BYTES } from '../../protocol/demand/history.ts';
 import { Location } from '../../protocol/placement/location.ts';
@@ -593,7 +594,7 @@ function followOperator(
 function sampling(clock: Clock, sample: () => void): () => void {
   let cancel: () => void;
   const again = () => {
-    cancel = clock.after(SAMPLE_MS, () => {
+    cancel = clock.after(untilTick(clock, SAMPLE_MS), () => {
       again();
       sample();
     });

@@ -1,6 +1,6 @@
 import { getHeapStatistics } from 'node:v8';
 import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
-import { sleep } from '../../protocol/core/ports/waiting.ts';
+import { sleep, untilTick } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../protocol/core/token-bucket.ts';
 import { machineBytes } from '../config/cgroups.ts';
@@ -99,7 +99,7 @@ export class MemoryMonitor implements Memory {
   #sample(): void {
     const resident = this.#measure();
     const delayMs = Math.min(SAMPLE.mostMs, Math.max(SAMPLE.leastMs, this.spareBytes / SAMPLE.bytesPerMs));
-    this.#cancel = this.#clock.after(delayMs, () => this.#sample());
+    this.#cancel = this.#clock.after(untilTick(this.#clock, delayMs), () => this.#sample());
     if (this.isExhausted) this.#shed?.();
     const startedAt = this.#clock.monotonic();
     this.#trimIfDue(startedAt, resident);

@@ -1,8 +1,8 @@
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { collectDefaultMetrics, type Gauge, type Registry } from 'prom-client';
 
-/** Interval at which the lag of the event loop is measured, ms. The usual 10 ms are most of an idle PoP's work. */
-const LAG_SAMPLE_MS = 100;
+/** Interval at which the lag of the event loop is measured, ms. Each measurement wakes an idle PoP. */
+const LAG_SAMPLE_MS = 500;
 const DAY_MS = 86_400_000;
 
 /** Adds the memory, processor time and event loop of the process to a registry. */

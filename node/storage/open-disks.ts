@@ -5,6 +5,7 @@ import type { AbsentDisks } from '../../actors/invalidation/missed-writes.ts';
 import { DISKS_MAX } from '../../protocol/core/blob-table.ts';
 import { codeOf } from '../../protocol/core/errors.ts';
 import type { Disk } from '../../protocol/core/ports/disk.ts';
+import { untilTick } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { type DiskSpec, disksOf } from '../config/disks.ts';
 import type { Config } from '../config/keys.ts';
@@ -184,7 +185,7 @@ export class DiskRoster implements AbsentDisks {
     let cancel: (() => void) | undefined;
     const later = (): void => {
       cancel = this.#deps.clock.after(
-        WATCH_MS,
+        untilTick(this.#deps.clock, WATCH_MS),
         () => void this.#look(takeBack).then(() => cancel && later()),
       );
     };

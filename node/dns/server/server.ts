@@ -4,6 +4,7 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Log } from '../../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { Random } from '../../../protocol/core/ports/random.ts';
+import { untilTick } from '../../../protocol/core/ports/waiting.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { RequestCounts } from '../../platform/request-counts.ts';
 import { ThreadRecords } from '../../platform/thread-report.ts';
@@ -112,7 +113,7 @@ export function createDnsServer(options: DnsServerOptions, deps: DnsServerDeps):
   };
   let cancelFlush: (() => void) | undefined;
   const scheduleFlush = () => {
-    cancelFlush = deps.clock.after(FLUSH_MS, () => {
+    cancelFlush = deps.clock.after(untilTick(deps.clock, FLUSH_MS), () => {
       flush();
       scheduleFlush();
     });

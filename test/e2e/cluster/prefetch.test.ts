@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { gzipSync } from 'node:zlib';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { startCluster } from '../cluster.ts';
-import { type Daemon, http, scratch, until } from '../daemon.ts';
+import { type Daemon, http, PROGRAM, scratch, until } from '../daemon.ts';
 
 const HOST = 'site.test';
 const HTML = { 'content-type': 'text/html' };
@@ -73,7 +73,7 @@ describe('Prefetching', () => {
   it('does not serve a prefetched part of a private site without a signature', async () => {
     files.set('/members', [HTML, '<img src=/secret.png>']);
     const sign = ['sign', 'http://private.test/members', '--dir', directory, '--expires', '1h', '--json'];
-    const signed = new URL(JSON.parse(`${execFileSync(process.execPath, ['node/presage.ts', ...sign])}`).url);
+    const signed = new URL(JSON.parse(`${execFileSync(process.execPath, [PROGRAM, ...sign])}`).url);
     const host = 'private.test';
     expect((await get(first, signed.pathname + signed.search, { host })).status).toBe(200);
     await until('the part is prefetched', () => requested.includes('/secret.png'));
