@@ -46,7 +46,7 @@ it('the example for HTTP/3 serves a miss, a hit, and new content after a purge',
     response.setHeader('cache-control', 'max-age=600').end(content);
   });
   onTestFinished(origin.close);
-  const [, settings = ''] = /## HTTP\/3.*?```toml(.*?)```/s.exec(read('docs/guides/listeners.md')) ?? [];
+  const [, settings = ''] = /## HTTP\/3.*?```toml(.*?)```/s.exec(read('docs/guides/https.md')) ?? [];
   writeFileSync(join(directory, 'presage.toml'), settings.replace(/\/\/[\d.]*:\d+/g, '//127.0.0.1:0'));
   vi.stubEnv('PRESAGE_CONFIG', join(directory, 'presage.toml'));
   const daemon = await startDaemon(join(directory, 'data'), [
