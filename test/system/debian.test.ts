@@ -190,7 +190,7 @@ describe.runIf(process.env.TEST_CONTAINERS)('The package, on the machines of the
 
   it('survives a lost laptop', async () => {
     rmSync(at('laptop/operator'), { recursive: true });
-    const [exporting, recovering, ...joining] = commandsOf('guides/runbooks.md', 'A lost key');
+    const [exporting, recovering, ...joining] = commandsOf('guides/troubleshooting.md', 'A lost key');
     await follow([exporting!]);
     writeFileSync(at('laptop/export.pem'), await on('nyc1', 'sudo cat /var/lib/presage/export.pem'));
     expect(await follow([recovering!])).not.toContain('warning');
@@ -205,7 +205,7 @@ describe.runIf(process.env.TEST_CONTAINERS)('The package, on the machines of the
     machines.setUp('fra1', 'ip link set eth0 down');
     await on('fra1', 'sudo apt purge --yes presage && test ! -e /var/lib/presage -a ! -e /etc/presage');
     await on('spare', 'sudo apt install --yes ./presage_*.deb');
-    const said = await follow(commandsOf('guides/runbooks.md', 'A dead machine'));
+    const said = await follow(commandsOf('guides/troubleshooting.md', 'A dead machine'));
     expect(said).toContain('192.0.2.10 for fra1.ns.cdn.example.net: change it to 192.0.2.20');
     await expectCluster('spare', 'nyc1', 'sin1');
     await expectHit('192.0.2.20');
@@ -213,7 +213,7 @@ describe.runIf(process.env.TEST_CONTAINERS)('The package, on the machines of the
 
   it('follows a new address', async () => {
     machines.setUp('sin1-nat', 'ip address flush eth0; ip address add 192.0.2.22/24 dev eth0');
-    const said = await follow(commandsOf('guides/runbooks.md', 'A new address'));
+    const said = await follow(commandsOf('guides/troubleshooting.md', 'A new address'));
     expect(said).toContain('192.0.2.12 for sin1.ns.cdn.example.net: change it to 192.0.2.22');
     await expectCluster('spare', 'nyc1', 'sin1');
     await expectKept('192.0.2.22');

@@ -9,7 +9,7 @@ import { type Daemon, scratch, until } from '../../e2e/daemon.ts';
 import { IS_LONG } from '../../support/programs.ts';
 
 const PROGRAM = join(import.meta.dirname, '../../../node/presage.ts');
-const RUNBOOKS = readFileSync(join(import.meta.dirname, '../../../docs/guides/runbooks.md'), 'utf8');
+const RUNBOOKS = readFileSync(join(import.meta.dirname, '../../../docs/guides/troubleshooting.md'), 'utf8');
 const statusOf = (pop: Daemon) => pop.rpc<Result<'status'>>('status');
 const has = (pop: Daemon, problem: string) =>
   until(problem, async () => (await statusOf(pop)).problems.some(({ code }) => code === problem));

@@ -22,7 +22,7 @@ const isComplete = (pop: Daemon) => until('a purge is complete', async () => (aw
 
 /** Runs the runbook for an expired certificate, with this cluster's directory and address. */
 async function runRunbook(directory: string, via: Daemon): Promise<void> {
-  const [, section = ''] = readFileSync(join(root, 'docs/guides/runbooks.md'), 'utf8').split(
+  const [, section = ''] = readFileSync(join(root, 'docs/guides/troubleshooting.md'), 'utf8').split(
     '## An expired certificate',
   );
   const page = section

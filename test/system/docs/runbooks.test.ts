@@ -30,7 +30,7 @@ it('runs the runbooks of a standalone PoP as written', async () => {
   await get();
   writeFileSync(file, `${site}staleIfError = "3d"\n`);
 
-  const page = readFileSync(join(root, 'docs/guides/runbooks.md'), 'utf8')
+  const page = readFileSync(join(root, 'docs/guides/troubleshooting.md'), 'utf8')
     .split(/^## /m)
     .filter((section) => SECTIONS.some((title) => section.startsWith(title)))
     .join('')
