@@ -34,7 +34,10 @@ import { ADAPTERS } from './settings.ts';
 // - An origin cannot grant a lease. The headers that are reserved for leases are removed from its responses.
 
 export const TEST_PATH = '/.well-known/presage/front/';
-/** Larger responses pass through the front, so that they are not stored twice. */
+/**
+ * Larger responses pass through the front, so that they are not stored twice. nginx cannot send them by
+ * `X-Accel-Redirect`, which names one plain file: the store keeps a large response in several files of its own format.
+ */
 const LEASED_BYTES_MAX = 1 << 20;
 /** The tokens of a response must fit into one header line of 8 KiB. */
 const TAGS_MAX = 200;
