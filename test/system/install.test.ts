@@ -70,7 +70,7 @@ function expectLocked(root: string): void {
 
 /** Checks the types of the manual's programs in a project that has Presage, and runs the first against a PoP. */
 async function expectClient(cwd: string, dataDir: string): Promise<void> {
-  const page = readFileSync(join(ROOT, 'docs/reference/client.md'), 'utf8');
+  const page = readFileSync(join(ROOT, 'docs/reference/programs.md'), 'utf8');
   const programs = Array.from(page.matchAll(/```ts\n(.*?)```/gs), ([, code = '']) => code);
   const mistakes = ["presage.call('purge', { tagg: 'a' })", "presage.call('prge', {})", 'missing[0].nmae'];
   writeFileSync(

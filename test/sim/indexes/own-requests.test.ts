@@ -244,7 +244,7 @@ describe("The manual's table of own requests", () => {
   };
   /** These need hundreds of hits, an old store or an operator. The tests of their features cause them. */
   const OTHERS = ['control', 'shadow', 'confirmation', 'hint', 'named file', 'rehearsal'];
-  const manual = readFileSync(new URL('../../../docs/reference/origin-requests.md', import.meta.url), 'utf8');
+  const manual = readFileSync(new URL('../../../docs/reference/origin-traffic.md', import.meta.url), 'utf8');
   const rows = [
     ...manual
       .slice(manual.indexOf('| request | for |'))

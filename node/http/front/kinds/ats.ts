@@ -8,7 +8,7 @@ import { forEachConcurrently, refusal, requestHead } from './request.ts';
 /** Above this number of URLs, a downstream purge starts a new cache generation, which takes one request. */
 const URLS_MAX = 128;
 
-/** Apache Traffic Server 9. A downstream purge sends PURGE for each URL. */
+/** Apache Traffic Server 9. A downstream purge sends PURGE for each URL, because it cannot search by header. */
 export const ats: Adapter = {
   log: '/var/log/trafficserver/presage.log',
   // The cache key has the scheme of the mapped URL, which is the same for all clients.

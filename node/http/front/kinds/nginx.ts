@@ -11,6 +11,8 @@ const CACHE_FILE = /^[\da-f]{32}$/;
 
 /**
  * Open-source nginx has no purge command, so Presage deletes its cache files. Their name is the MD5 of the cache key.
+ * The purge module would leave compressed variants in place. A refresh through `proxy_cache_bypass` would keep the old
+ * response if the origin has removed the page.
  */
 export const nginx: Adapter = {
   log: '/var/log/nginx/presage.log',

@@ -5,7 +5,7 @@ import { refusal, requestHead } from './request.ts';
 /** Varnish accepts header lines of 8 KiB. */
 const TOKENS_PER_BAN = 128;
 
-/** Varnish stores the tokens with each response, and a downstream purge bans them. */
+/** Varnish stores the tokens with each response, and a downstream purge bans them. `xkey` needs a further package. */
 export const varnish: Adapter = {
   log: '/var/log/varnish/presage.log',
   mark: (fields, lease) => [
