@@ -211,7 +211,7 @@ async function readLogs(
   if (builder.requests === 0) {
     const message = ['--log: no complete response to GET', ...inputLines(input)].join('\n');
     const remedy =
-      'Use another log, or describe this one with `--format`. docs/reference/inputs.md has examples.';
+      'Use another log, or describe this one with `--format`. docs/reference/logs.md has examples.';
     throw new PresageError('INPUT_MALFORMED', message, { remedy });
   }
   const warnings = [...(builder === chosen.builder ? [] : [ALL_BYPASSED]), ...input.warnings];

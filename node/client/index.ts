@@ -1,4 +1,4 @@
-// `presage/client`: what programs import. docs/reference/client.md describes it, and every export is a promise.
+// `presage/client`: what programs import. docs/reference/programs.md#the-client-for-node describes it, and every export is a promise.
 export { type ErrorCode, PresageError } from '../../protocol/core/errors.ts';
 export { type CallOptions, type Client, connect, type DaemonAddress } from './connect.ts';
 export type { DaemonEvent, EventOptions, EventType } from './events.ts';

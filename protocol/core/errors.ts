@@ -360,7 +360,7 @@ export const ERRORS = {
   ],
   INPUT_MALFORMED: [
     'A line of input could not be read.',
-    'Correct the line in the message. docs/reference/inputs.md lists the formats and the names of their fields.',
+    'Correct the line in the message. docs/reference/logs.md lists the formats and the names of their fields.',
   ],
   INPUT_UNREADABLE: [
     'A file that a command needs is missing or cannot be read.',

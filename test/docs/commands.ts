@@ -8,7 +8,7 @@ import { anchorOf, code, page, table } from './markdown.ts';
 const INTRO = `# Commands
 
 \`presage help --all\` lists the commands, and \`presage COMMAND --help\` prints the same descriptions, some with examples. Defaults are in brackets.
-[Scripts](scripting.md#exit-codes) lists the exit codes. The usage lines abbreviate two groups of options:
+[Scripts](programs.md#exit-codes) lists the exit codes. The usage lines abbreviate two groups of options:
 
 - \`DAEMON\`: the command calls a running PoP, by default the one whose data directory is \`.presage\`. Name another with
   \`--data-dir DIR\` or \`--config FILE\`. \`--json\` prints the [result](rpc.md) as JSON. \`--dir\`, \`--on\` and \`--via\`

@@ -23,7 +23,7 @@ import { siteKeysPage } from './site-keys.ts';
 const CONFIGURATION = `# Configuration
 
 All settings of a PoP are keys of one TOML file. Start Presage with \`--config FILE\`, or set \`PRESAGE_CONFIG\`.
-A standalone PoP also has its [sites](../guides/sites.md) there. In a cluster, they are in the [charter](site-keys.md#the-charter).
+A standalone PoP also has its [sites](../guides/rules.md#add-a-site) there. In a cluster, they are in the [charter](site-keys.md#the-charter).
 
 \`\`\`toml
 [http]
@@ -103,7 +103,7 @@ const LIMITS_INTRO = `# Limits
 
 Limits keep one client or peer from stopping a PoP, or from slowing down the others. \`presage status --verbose\` shows
 each active limit with its current usage. The [metrics](metrics.md) \`presage_limit_max\`, \`presage_limit_used\` and
-\`presage_limit_rejected_total\` have its name in the label \`limit\`. [Overload and hostile clients](../guides/overload.md) explains those for clients.
+\`presage_limit_rejected_total\` have its name in the label \`limit\`. [Overload and hostile clients](../guides/fronts.md#overload) explains those for clients.
 
 A *client network* is a /24 for IPv4, or a /48 for IPv6.
 The usage shown is that of the busiest client network, peer or thread. For sizes and times, it is the highest of the last one to two
@@ -121,7 +121,7 @@ const PROBLEMS_INTRO = `# Problems
 A problem is something that is wrong with a PoP now. \`presage status --json\` lists each in \`problems\`, with its code, its
 subject and a remedy. Programs should test the code, because the sentences may change.
 
-The [dashboard](../guides/dashboard.md) and \`presage overview\` show the problems of all PoPs. The column "status" says whether
+The [dashboard](../guides/monitoring.md#the-dashboard) and \`presage overview\` show the problems of all PoPs. The column "status" says whether
 \`presage status\` prints a problem too. The column "not ready" has the reason that [probes](../guides/maintenance.md) then give.
 `;
 

@@ -20,23 +20,23 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
   id: 'Name of the site. It must not change.',
   hosts: 'Host names; `"*"` stands for all names that no other site has',
   originPrice:
-    '[Price](../guides/replication.md#limit-the-cost-of-traffic) of one MiB from the origin; by default `"0ms"`',
+    '[Price](../guides/events.md#limit-the-cost-of-traffic) of one MiB from the origin; by default `"0ms"`',
   zone: 'DNS zone in which Presage sends clients to PoPs; see [GeoDNS](../guides/dns.md)',
   allow: 'Names of the PoPs that may fetch, store and replicate the content',
   verify:
-    '[Evidence](../guides/verifying.md#require-more-than-a-signature) that a replica from another PoP needs besides its signature: `"none"` (the default), `"origin"` or `"two"`',
-  httpsRedirect: '`true` [redirects](../guides/listeners.md#redirect-to-https) requests without TLS to HTTPS',
+    '[Evidence](../guides/troubleshooting.md#require-more-than-a-signature) that a replica from another PoP needs besides its signature: `"none"` (the default), `"origin"` or `"two"`',
+  httpsRedirect: '`true` [redirects](../guides/https.md#redirect-to-https) requests without TLS to HTTPS',
   warm: '`false` keeps PoPs from [fetching purged files again](replication.md#after-a-purge-or-a-deploy) before clients request them',
   ownAddress:
-    'The client address that Presage states in [background requests](origin-requests.md#background-requests), by default `"198.51.100.1"`. With `false` it states none, so the origin sees the address of the PoP.',
+    'The client address that Presage states in [background requests](origin-traffic.md#background-requests), by default `"198.51.100.1"`. With `false` it states none, so the origin sees the address of the PoP.',
   shareCookies: '`true` sends the `Set-Cookie` of a stored response to all clients',
-  private: 'Whether clients need a signed URL or a token; see [Private sites](../guides/private-sites.md)',
+  private: 'Whether clients need a signed URL or a token; see [Private sites](../guides/rules.md#private-sites)',
   accessKeys:
     'Names of the keys that sign URLs and tokens. The first one signs; all are accepted. By default, a private site has one.',
   prefetch:
     '`true` lets PoPs [prefetch](replication.md#prefetching) from the origin what pages, scripts and playlists name, as any preset does. Otherwise they replicate that only from each other. `false` ends that too, and the replication of co-requested files and request sequences.',
   shield:
-    'Whether a miss goes through a [parent](misses.md#parents), which fetches the file for all PoPs: `"auto"` if that costs little time, `"home"` always, `"off"` never.',
+    'Whether a miss goes through a [parent](origin-traffic.md#parents), which fetches the file for all PoPs: `"auto"` if that costs little time, `"home"` always, `"off"` never.',
   cutOff:
     'What a PoP does while it may have missed purges, after a start or without peers: it serves stored content, or with `"revalidate"` asks the origin first',
   secret:
@@ -45,14 +45,14 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
     'Which parts of the query are ignored: `{ dropParameters = ["utm_*"], sortParameters = true, ignoreQuery = false }`. A change [keeps the stored responses](../guides/changing.md#the-cache).',
   rules: '[Rules](../guides/rules.md) in their order. `moreRules` continues the list.',
   preset: 'Name of a [preset](../guides/presets.md), whose rules follow your own',
-  trial: '`true` runs the preset in [shadow mode](../guides/checks.md), without effect on clients',
-  certificate: '`"auto"` orders one [TLS certificate](../guides/certificates.md) for all `hosts` except `*`',
+  trial: '`true` runs the preset in [shadow mode](../guides/changing.md#test-a-rule-in-shadow-mode), without effect on clients',
+  certificate: '`"auto"` orders one [TLS certificate](../guides/https.md#automatic-certificates) for all `hosts` except `*`',
   certificateNames: 'Further names of that certificate, also wildcards',
-  watch: 'The [indexes](../guides/indexes.md) whose new files are replicated before their first request',
+  watch: 'The [indexes](../guides/presets.md#replicate-new-files) whose new files are replicated before their first request',
   watchInterval: 'Time between two checks of an index; by default `"1m"`',
   dnsPops:
     '`2` names [a second PoP](../guides/dns.md#health-checks) in each DNS response, so that browsers fail over by themselves',
-  spotChecks: '`false` switches [spot checks](../guides/checks.md#spot-checks) off',
+  spotChecks: '`false` switches [spot checks](../guides/changing.md#spot-checks) off',
 };
 
 const SETTING: Meanings<typeof SETTINGS> = {
@@ -61,13 +61,13 @@ const SETTING: Meanings<typeof SETTINGS> = {
   maxLifetime:
     'The longest time after a fetch for which a response is served without the origin, `stale-while-revalidate` included. It makes nothing storable.',
   stripCookies:
-    '`true` says that cookies do not matter for these paths, so already the first request [goes without them](origin-requests.md#requests-with-cookies). Those in `key.cookies` stay.',
+    '`true` says that cookies do not matter for these paths, so already the first request [goes without them](origin-traffic.md#requests-with-cookies). Those in `key.cookies` stay.',
   overflow:
-    '`true` lets a PoP whose link is full [redirect segments and downloads](../guides/overload.md#a-full-link) to another PoP.',
+    '`true` lets a PoP whose link is full [redirect segments and downloads](../guides/fronts.md#a-full-link) to another PoP.',
   keepRemoved:
-    'How long a file is [served after the origin has lost it](../guides/deploys.md). By default `"1d"` for scripts, style sheets and fonts with `Cache-Control: immutable`.',
+    'How long a file is [served after the origin has lost it](../guides/presets.md#deploy-without-breaking-open-pages). By default `"1d"` for scripts, style sheets and fonts with `Cache-Control: immutable`.',
   staleIfError:
-    'How long an expired response is served [while the origin fails](http.md#while-the-origin-fails), such as `"3d"`. It overrules `s-maxage` and `stale-if-error`, but not `must-revalidate` or a purge.',
+    'How long an expired response is served [while the origin fails](caching.md#while-the-origin-fails), such as `"3d"`. It overrules `s-maxage` and `stale-if-error`, but not `must-revalidate` or a purge.',
   ignore:
     'Instructions [not to obey](../guides/rules.md#settings): `"lifetime"` (or `"ttl"`), `"no-store"`, `"set-cookie"` or `"reload"`',
   bypass:
@@ -81,16 +81,16 @@ const SETTING: Meanings<typeof SETTINGS> = {
   rate: '[Limits the rate](../guides/rules.md#limit-a-rate) of requests, such as `"60/m"`. `false` exempts a request from later rules.',
   rewrite: 'Path for the origin, such as `"/v2/$1"`. Keys, purges and other rules use the client\'s URL.',
   clientAddress:
-    'Which requests carry [the client\'s address](origin-requests.md#requests-of-clients): `true` (the default), `"passed"` or `false`',
+    'Which requests carry [the client\'s address](origin-traffic.md#requests-of-clients): `true` (the default), `"passed"` or `false`',
   harmlessHeaders:
-    '[Unknown request headers](origin-requests.md#request-headers) that change no response, such as `["want-digest"]`. After a change of the list, responses are fetched again.',
+    '[Unknown request headers](origin-traffic.md#request-headers) that change no response, such as `["want-digest"]`. After a change of the list, responses are fetched again.',
   staleWhileRevalidate:
     'How long an expired response is served at once while it is revalidated, such as `"6h"`. It overrules `s-maxage` and `stale-while-revalidate`, but not `must-revalidate` or a purge. It makes nothing storable.',
   body: 'The [body](../guides/rules.md#error-pages) of a `respond`, as text or as `{ file = "…" }`',
   errorPages:
     '[Pages for browsers](../guides/rules.md#error-pages) by status, such as `{ 5xx.file = "down.html" }`',
   cors: 'Lets [a list of origins](../guides/rules.md#cors) read responses, and answers their preflights',
-  compress: '`true` [compresses](http.md#compression) text for clients',
+  compress: '`true` [compresses](caching.md#compression) text for clients',
   key: 'The cache key; see [below](#the-cache-key)',
   origin:
     'Required on a site. A base URL, or [up to 16](../guides/origins.md#several-origins) in order of preference.',
@@ -99,7 +99,7 @@ const SETTING: Meanings<typeof SETTINGS> = {
   originTls:
     "`name` is the name for SNI, which the certificate must have; by default the host of the URL. `ca` is a PEM file, relative to the TOML file, whose authorities replace the system's. Signing puts them into the charter.",
   originTimeout:
-    'Maximum time until an origin starts its response; by default `http.originTimeout` or `http.passTimeout`. Connecting has [its own limit](http.md#connections-to-the-origin).',
+    'Maximum time until an origin starts its response; by default `http.originTimeout` or `http.passTimeout`. Connecting has [its own limit](origin-traffic.md#connections-to-the-origin).',
   originAuth: '[Credentials](../guides/origins.md#origins-with-credentials) for the origin',
   follow: 'Hosts to which Presage [follows redirects](../guides/origins.md#redirects)',
   authorize:
@@ -127,8 +127,8 @@ const CHARTER: Meanings<typeof charterTable.entries> = {
   nearest:
     'Whether clients outside `networks` and `countries` get [the nearest region](../guides/dns.md#where-clients-go). By default `false` with a `defaultRegion`, else `true` in a new cluster, and then as in the previous version.',
   committee: 'Number of PoPs that forecast each resource, in clusters of 60 or more; 0 for all',
-  hours: '[Off-peak windows and budgets](../guides/replication.md#limit-the-cost-of-traffic) by region',
-  acme: 'The authority for [automatic certificates](../guides/certificates.md)',
+  hours: '[Off-peak windows and budgets](../guides/events.md#limit-the-cost-of-traffic) by region',
+  acme: 'The authority for [automatic certificates](../guides/https.md#automatic-certificates)',
   sites: 'Your [sites](#sites), each as a table `[[sites]]`',
 };
 
@@ -167,7 +167,7 @@ function keysTable<Key extends string>(
 export const siteKeysPage = (): string =>
   page(
     '# Site and charter keys',
-    'Sites are tables `[[sites]]` in the charter of a cluster, or in the [configuration file](../guides/sites.md) of a standalone PoP. If your PoPs run different versions, [some keys wait for the oldest](../guides/upgrading.md#charters).',
+    'Sites are tables `[[sites]]` in the charter of a cluster, or in the [configuration file](../guides/rules.md#add-a-site) of a standalone PoP. If your PoPs run different versions, [some keys wait for the oldest](../guides/upgrading.md#charters).',
     '## Sites',
     'A site needs `id`, `hosts` and `origin`. Besides these keys, it may have any [setting](#settings).',
     keysTable(SITE, siteTable.entries),

@@ -1,5 +1,5 @@
 # Builds a cluster, adds new machines to it, and applies charter.toml. A second run changes nothing.
-# See docs/guides/automation.md. The settings are in group_vars/all.yml.
+# See docs/guides/cluster.md#ansible-and-kubernetes. The settings are in group_vars/all.yml.
 #
 #   ansible-playbook --inventory inventory.yml playbook.yml
 - name: Sign the documents

@@ -181,7 +181,7 @@ export const LIMITS = {
   'memory.total': limit(
     'bytes',
     '`memory.total`',
-    'Resident memory. Near it, the PoP [sheds load](../guides/overload.md#memory).',
+    'Resident memory. Near it, the PoP [sheds load](../guides/fronts.md#memory).',
   ),
   'dns.responses': limit(
     'per second',
@@ -218,12 +218,12 @@ export const LIMITS = {
   'peer.digests': limit(
     'bytes',
     '12 bytes for each of `storage.objects`, at least 16 MiB',
-    '[Digests](misses.md#what-peers-store) of the eight nearest peers, at 1.5 bytes for each of their files. Fewer files of the farthest ones are found.',
+    '[Digests](origin-traffic.md#peers) of the eight nearest peers, at 1.5 bytes for each of their files. Fewer files of the farthest ones are found.',
   ),
   'peer.writes': limit(
     'count',
     '65,536',
-    '[Writes](writes.md#limits) that an absent PoP has not been told of. The oldest are dropped, so it may serve those URLs until they expire.',
+    '[Writes](caching.md#limits-of-writes) that an absent PoP has not been told of. The oldest are dropped, so it may serve those URLs until they expire.',
   ),
   'peer.handshakes': limit(
     'count',
@@ -233,7 +233,7 @@ export const LIMITS = {
   'origin.background': limit(
     'count',
     '64',
-    'Background requests that await the response of one origin. Further ones wait. Rejected are those that [a pause](origin-requests.md#their-pace) has ended.',
+    'Background requests that await the response of one origin. Further ones wait. Rejected are those that [a pause](origin-traffic.md#their-pace) has ended.',
   ),
   'origin.audits': limit(
     'count',
@@ -292,7 +292,7 @@ export const LIMITS = {
   'purge.writes': limit(
     'count',
     '4,096',
-    '[Writes](writes.md#limits) that wait for their purge. With more, their site is purged softly.',
+    '[Writes](caching.md#limits-of-writes) that wait for their purge. With more, their site is purged softly.',
   ),
   'purge.rate': limit(
     'count',
