@@ -114,12 +114,12 @@ describe('Router', () => {
     connected.clear();
     await clock.advance(1_000);
     expect(chosen()).toEqual(['near', 'here']);
-    await clock.advance(400);
+    await clock.advance(520);
     expect(chosen()).toEqual(['here']);
     connected.add('near' as PopId);
-    await clock.advance(400);
+    await clock.advance(500);
     expect(chosen()).toEqual(['here']);
-    await clock.advance(400);
+    await clock.advance(500);
     expect(chosen()).toEqual(['near', 'here']);
   });
 
@@ -130,12 +130,12 @@ describe('Router', () => {
       link(near, false);
       await clock.advance(0);
       link(near, true);
-      await clock.advance(400);
+      await clock.advance(500);
       expect(chosen()).toEqual(['near', 'here']);
     }
     connected.clear();
     link(near, false);
-    await clock.advance(820);
+    await clock.advance(1_020);
     expect(chosen()).toEqual(['here']);
   });
 
