@@ -4,6 +4,7 @@ import { KnownUrls } from '../../protocol/admin/rehearsal/known-urls.ts';
 import type { ErrorCode } from '../../protocol/core/errors.ts';
 import { isRefusal } from '../../protocol/core/origin-statuses.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
+import { STORED_HEAD_BYTES } from '../../protocol/core/slices.ts';
 import { hostName } from '../../protocol/sites/key.ts';
 import type { Refusal } from './admission/admission.ts';
 import type { EdgeContext } from './cache/context.ts';
@@ -13,12 +14,14 @@ import { isFromStore } from './cache/source.ts';
 import type { Checks } from './checks/checks.ts';
 import type { OpenExchange } from './exchanges.ts';
 import type { PullBudget } from './fills/pull-budget.ts';
+import { WHOLE_BYTES_MAX } from './fills/slices/slicer.ts';
 import { type HttpRequest, hostOf } from './messages/messages.ts';
 import type { Prefetcher } from './prefetch/prefetcher.ts';
 import type { Refresher } from './prefetch/refresher.ts';
 import type { UsualScheme } from './prefetch/usual-scheme.ts';
 import { firstOf } from './semantics/fields.ts';
 import { parseContentRange } from './semantics/ranges.ts';
+import { preferredValidator } from './semantics/validators.ts';
 import { SeenRequests } from './tap/sinks.ts';
 import { RequestTap } from './tap/tap.ts';
 import { type WatchedReply, withWaitRecorded } from './waits.ts';
@@ -229,7 +232,13 @@ export class Reports {
   }
 }
 
-/** With the size of a range, a large resource would look cheap to replicate. */
+/**
+ * With the size of a range, a large resource would look cheap to replicate. But a range of a file that gets sliced is demand
+ * only for its head. With the size of the file, one small read would replicate all of it.
+ */
 function sizeOf({ body, fields }: Reply): number | undefined {
-  return body.size ?? parseContentRange(firstOf(fields, 'content-range'))?.size;
+  if (body.size !== undefined) return body.size;
+  const size = parseContentRange(firstOf(fields, 'content-range'))?.size;
+  const isSliced = (size ?? 0) > WHOLE_BYTES_MAX && preferredValidator(fields)?.startsWith('W/') === false;
+  return isSliced ? STORED_HEAD_BYTES : size;
 }

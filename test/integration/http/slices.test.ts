@@ -5,7 +5,7 @@ import { request } from 'undici';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { key16Of } from '../../../protocol/core/ids.ts';
-import { HEAD_BYTES, sliceKey, sliceOf } from '../../../protocol/core/slices.ts';
+import { HEAD_BYTES, STORED_HEAD_BYTES, sliceKey, sliceOf } from '../../../protocol/core/slices.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { FileOrigin, MIB } from '../../support/file-origin.ts';
 
@@ -110,6 +110,12 @@ describe('Sliced files', () => {
     await expectRange(15 * MIB, film.length, film);
     expect(origin.requests).toHaveLength(1);
     await first.body.dump();
+  });
+
+  it('counts a range that is passed on as demand for the head, not for the whole file', async () => {
+    await begin();
+    expect((await get('5000000-5000009', { cookie: 'session=1' })).status).toBe(206);
+    await expect.poll(() => under.observations.map(({ size }) => size)).toEqual([STORED_HEAD_BYTES]);
   });
 
   it('requests only the head for a replication that demand has caused', async () => {

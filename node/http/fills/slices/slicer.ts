@@ -45,7 +45,7 @@ import { fieldsSelecting } from '../requests.ts';
 import { Download } from './download.ts';
 
 /** Maximum size of a file that stays in one piece if it is requested without a range, bytes. It includes most segments. */
-const WHOLE_BYTES_MAX = 8 * SLICE_BYTES;
+export const WHOLE_BYTES_MAX = 8 * SLICE_BYTES;
 /** How long a version is not sliced after the origin has failed to send a range of it, real ms. */
 const RETIRED_MS = 10 * 60_000;
 const RETIRED_MAX = 16_384;
