@@ -142,13 +142,14 @@ try {
   await bundle(join(stage, 'bundle'));
   addShared(join(stage, 'bundle'));
   for (const architecture of architectures) {
-    const name = `presage-${version}-linux-${architecture}`;
-    const program = join(stage, name);
+    // The folder has no version in its name, so that a service finds an upgrade where it found the earlier program.
+    const program = join(stage, 'presage');
+    rmSync(program, { recursive: true, force: true });
     cpSync(join(stage, 'bundle'), program, { recursive: true });
     addBinaries(program, architecture);
     run('chmod', '-R', 'u=rwX,go=rX', program);
-    const tarball = resolve(values.out, `${name}.tar.gz`);
-    run('tar', '--owner=0', '--group=0', '-czf', tarball, '-C', stage, name);
+    const tarball = resolve(values.out, `presage-${version}-linux-${architecture}.tar.gz`);
+    run('tar', '--owner=0', '--group=0', '-czf', tarball, '-C', stage, 'presage');
     announce(tarball);
     if (!hasDpkg) continue;
     const deb = resolve(values.out, `presage_${version}_${DEBIAN_NAMES[architecture]}.deb`);

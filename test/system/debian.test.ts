@@ -227,7 +227,7 @@ describe.runIf(process.env.TEST_CONTAINERS)('The package, on the machines of the
     machines.setUp('fra1', `ip link set eth0 up; cp ${built('.tar.gz')} ${at('fra1/root/home/admin')}`);
     await on(
       'fra1',
-      'sudo tar -xf presage-*.tar.gz -C /opt && sudo ln -sf /opt/presage-*/bin/presage /usr/bin/',
+      'sudo tar -xf presage-*.tar.gz -C /opt && sudo ln -sf /opt/presage/bin/presage /usr/bin/',
     );
     const start = 'presage start --origin http://192.0.2.1:9000 --http :8080';
     const request = 'curl --silent --include http://127.0.0.1:8080/';
