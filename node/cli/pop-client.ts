@@ -1,4 +1,4 @@
-import { accessSync, constants, existsSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { clientOver, type RpcCaller, rpcClient } from '../admin/rpc/client.ts';
@@ -26,15 +26,15 @@ export function remoteDirectory(options: DaemonOptions, io: CommandIo): string |
     return directory;
   }
   if (isLocal || io.env.PRESAGE_CONFIG || io.env.PRESAGE_DATA_DIR) return undefined;
-  return existsSync(join(directory, 'operator.key')) && !isAccessible(dataDirOf(options, io))
+  return existsSync(join(directory, 'operator.key')) && !hasPop(dataDirOf(options, io))
     ? directory
     : undefined;
 }
 
-function isAccessible(directory: string): boolean {
+/** The .deb creates the data directory of the service also on a laptop, where it stays empty. */
+function hasPop(directory: string): boolean {
   try {
-    accessSync(directory, constants.X_OK);
-    return true;
+    return readdirSync(directory).some((name) => !name.startsWith('.'));
   } catch {
     return false;
   }

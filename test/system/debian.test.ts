@@ -158,7 +158,7 @@ describe.runIf(process.env.TEST_CONTAINERS)('The package, on the machines of the
     await on('laptop', `base64 --decode <<< '${await on('fra1', 'tar -cz operator | base64')}' | tar -x -z`);
     await on('fra1', 'rm -r operator');
     expect(await on('laptop', 'presage apply operator/charter.toml')).toContain('Unchanged');
-    expect((await attempt('nyc1', 'presage status')).said).toContain('use sudo');
+    expect((await attempt('nyc1', 'presage status')).said).toContain('with sudo');
     await on(
       'nyc1',
       'ls /usr/share/man/man1/presage.1.gz && bash -n /usr/share/bash-completion/completions/presage',

@@ -140,7 +140,7 @@ type Failure = readonly [why?: string | undefined, remedy?: string];
 
 function socketFailure(code: string): Failure {
   if (code === 'EACCES')
-    return ['the socket belongs to another user', 'Run the command as the user of the daemon, or as root.'];
+    return ['the socket belongs to another user', 'Run the command with sudo, or as the user of the daemon.'];
   return code === 'ENOENT' || code === 'ECONNREFUSED' ? ['it is not running'] : [];
 }
 
