@@ -10,6 +10,9 @@ export const isFailure = (status: number): boolean => isServerError(status) || s
 /** Whether a status shows that the origin is failing or overloaded, whatever the URL. Callers should back off. */
 export const isDistress = (status: number): boolean => status >= 500 || status === 429 || status === 408;
 
+/** Whether a status may be meant for the address of a PoP: by an allow list, also one that lets others log in, or by country. */
+export const isDenial = (status: number): boolean => status === 401 || status === 403 || status === 451;
+
 /** Whether an origin may send a status to turn one requester away: an error, or a redirect such as that to a login. */
 export const isRefusal = (status: number): boolean =>
   status >= 400 || status === 302 || status === 303 || status === 307;

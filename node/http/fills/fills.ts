@@ -2,7 +2,7 @@ import { BriefMap } from '../../../protocol/core/brief-map.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
-import { isDistress, isFailure, isRefusal } from '../../../protocol/core/origin-statuses.ts';
+import { isDenial, isDistress, isFailure, isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import { exceeds } from '../../../protocol/core/ports/metrics.ts';
 import { type FetchTicket, isParticular, type Replica } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
@@ -310,7 +310,7 @@ export class Fills {
     if (!stripped || obtained.kind === 'stored') return this.#conclude(fill, request, obtained);
     const { response } = obtained.fetched;
     // A child must learn if the origin refuses this PoP. It validates the response too.
-    const isOfParent = request.isForChild && (response.status === 403 || isDistress(response.status));
+    const isOfParent = request.isForChild && (isDenial(response.status) || isDistress(response.status));
     if (isOfParent || this.#servesStale(request, response.status))
       return this.#conclude(fill, request, obtained);
     const result = await validated(this.#context, request.resolved, stripped, response);

@@ -94,7 +94,7 @@ describe('A crowd at one PoP', () => {
 });
 
 describe('A parent', () => {
-  it.each([403, 429, 503])(
+  it.each([401, 403, 429, 451, 503])(
     'that gets %i fails no client of its child, which skips and names it',
     async (status) => {
       cluster = await DistantCluster.start({ shield: 'home' });

@@ -1,5 +1,6 @@
 import { coded, PresageError } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
+import { isDenial } from '../../../../protocol/core/origin-statuses.ts';
 import { highest } from '../../../../protocol/core/ports/limits.ts';
 import { declareLimit, exceeds, type Limit } from '../../../../protocol/core/ports/metrics.ts';
 import { NO_TRACER } from '../../../../protocol/core/ports/tracer.ts';
@@ -95,7 +96,7 @@ export class ParentClient {
         metrics.count('shielded_requests_total', { outcome: 'answered' });
         const { status, body } = answer.response;
         // Background requests obey a pause that the origin asks for.
-        if ((request.isBackground && status !== 403) || !request.doubts(pop, status)) return answer;
+        if ((request.isBackground && !isDenial(status)) || !request.doubts(pop, status)) return answer;
         body.destroy();
         sources.length = earlier;
         return undefined;

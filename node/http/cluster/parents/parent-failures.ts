@@ -1,6 +1,6 @@
 import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
 import type { PopId, SiteId } from '../../../../protocol/core/ids.ts';
-import { isRefusal, UNAVAILABLE } from '../../../../protocol/core/origin-statuses.ts';
+import { isDenial, isRefusal, UNAVAILABLE } from '../../../../protocol/core/origin-statuses.ts';
 import type { Clock } from '../../../../protocol/core/ports/clock.ts';
 import type { Problem } from '../../../../protocol/core/problems.ts';
 import { problem } from '../../../../protocol/core/problems.ts';
@@ -43,7 +43,7 @@ export class ParentFailures {
   /** Whether the origin may answer this PoP otherwise than a parent. An origin that fails all must not get twice the load. */
   isDoubted(site: SiteId, status: number): boolean {
     const failedAt = this.#ownFailedAt.get(site) ?? Number.NEGATIVE_INFINITY;
-    return status === 403 || (isOverload(status) && this.#clock.monotonic() >= failedAt + OWN_FAILURE_MS);
+    return isDenial(status) || (isOverload(status) && this.#clock.monotonic() >= failedAt + OWN_FAILURE_MS);
   }
 
   /** Records the status of a direct request that has followed the failure of a parent. */

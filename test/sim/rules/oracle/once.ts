@@ -60,7 +60,7 @@ export function* repeatedRequests(
 
 /** The origin may have meant only the parent, so the child asks again. */
 const isFailureOfParent = ({ shield, response }: Arrival): boolean =>
-  shield !== undefined && [undefined, 403, 429, 502, 503].includes(response?.status);
+  shield !== undefined && [undefined, 401, 403, 429, 451, 502, 503].includes(response?.status);
 
 /** Whether a read follows a change of its resource. The purge for a write may wait until a PoP stores the URL. */
 export const mayMeetPurge = ({ request, resource, endedAt }: Exchange, evidence: Evidence): boolean =>
