@@ -16,6 +16,7 @@ import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { HedgedPull, ParentRoute, Younger } from '../cache/cluster.ts';
 import type { Content } from '../cache/reply.ts';
+import type { Source } from '../cache/source.ts';
 import type { Aged, Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { OriginRequest } from '../origins/origin.ts';
 import type { NotStored, StoringRequest } from '../semantics/cache-policy.ts';
@@ -187,7 +188,7 @@ export type FillOutcome =
   /** The response is arriving from the origin and can be read while it is stored. */
   | Streaming
   /** The response cannot be stored. The leader may proxy it; collapsed requests must fetch their own. */
-  | (Fetched & { readonly kind: 'uncacheable'; readonly why: Uncacheable })
+  | (Fetched & { readonly kind: 'uncacheable'; readonly why: Uncacheable } & Pick<Source, 'isStorable'>)
   /** The leader must repeat its request as it came. */
   | { readonly kind: 'discarded'; readonly why: Discarded }
   | { readonly kind: 'failed'; readonly error: PresageError };

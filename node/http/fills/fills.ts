@@ -390,9 +390,9 @@ export class Fills {
       });
       return { kind: 'failed', error };
     }
-    const uncacheable = (why: Uncacheable): FillOutcome => {
+    const uncacheable = (why: Uncacheable, isStorable = false): FillOutcome => {
       cacheability.explain(key16, why);
-      return { kind: 'uncacheable', why, ...fetched };
+      return { kind: 'uncacheable', why, isStorable, ...fetched };
     };
     // A cacheable error must not replace a response that a higher limit would still let this PoP serve.
     const held = this.#heldAfter(request, status);
@@ -414,15 +414,12 @@ export class Fills {
     );
     const framed = response.framed || bodiless(status);
     const why =
-      policy.refusal ??
-      // An audit must not repeat a request that may be valid only once, and a 304 would confirm a forged body.
-      (fetched.parent && policy.lifetimeMs === 0 && !request.isBackground && !isSlice
-        ? 'freshness'
-        : undefined) ??
-      (!framed ? 'framing' : length > options.maxObjectBytes ? 'size' : undefined);
-    if (why) {
+      policy.refusal ?? (!framed ? 'framing' : length > options.maxObjectBytes ? 'size' : undefined);
+    // An audit must not repeat a request that may be valid only once, and a 304 would confirm a forged body.
+    const needsOrigin = fetched.parent && policy.lifetimeMs === 0 && !request.isBackground && !isSlice;
+    if (why || needsOrigin) {
       this.#notReusable(request, status);
-      return uncacheable(why);
+      return uncacheable(why ?? 'freshness', !why);
     }
     const end = endOf(resolved, response, policy);
     // Such a body turns the lock on only once it has ended. A further client would start in the past of a stream.

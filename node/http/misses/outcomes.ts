@@ -325,9 +325,10 @@ export class Outcomes {
     outcome: Of<'uncacheable'>,
   ): Promise<Reply | undefined> {
     const { exchange } = miss;
-    const { response } = outcome;
+    const { response, isStorable = false } = outcome;
     const record = this.#fills.records.edit(exchange.resolved.key16);
-    const source = { why: miss.why, originStatus: response.status, detail: outcome.why, marker: miss.marker };
+    const { why, marker } = miss;
+    const source = { why, originStatus: response.status, detail: outcome.why, isStorable, marker };
     const size = rangeIn(response)?.size;
     const fits = size !== undefined && size <= this.#context.options.maxObjectBytes;
     if (outcome.why !== 'partial' && !isDistress(response.status)) this.#markers.end(exchange.resolved);

@@ -44,9 +44,8 @@ export class IndexUses {
       return;
     }
     const now = this.#clock.monotonic();
-    // Public indexes are passed on too: the HEAD with which a pull begins, and a parent's response without a lifetime.
-    const lacksOnlyLifetime = source.detail === 'freshness' && !resolved.hasQuery && !request.isIdentified;
-    const isPassed = source.kind === 'pass' && !isRegistryManifest(resolved) && !lacksOnlyLifetime;
+    // The HEAD with which a pull begins is passed on.
+    const isPassed = source.kind === 'pass' && !source.isStorable && !isRegistryManifest(resolved);
     if (isPassed || request.hasAuthorization || now < (this.#seen.get(resolved) ?? 0)) return;
     if (this.#report(resolved, isHttps, now)) this.#seen.set(resolved, now + REPORT_MS);
   }

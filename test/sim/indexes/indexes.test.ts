@@ -117,15 +117,21 @@ describe('A watched feed', () => {
     expect(Object.fromEntries(counts)).toEqual({ [`${HOST}/feed`]: 2, [learned]: 0 });
   });
 
-  it('is watched after its first use, also if it has come from a parent without a lifetime', async () => {
-    const paths = Array.from({ length: 8 }, (_, blog) => `/${blog}/feed`);
-    const files = Object.fromEntries(paths.map((path) => [path, { ...feed(), cacheControl: 'max-age=0' }]));
-    world = await Publisher.start(4, { watch: ['*/feed'], shield: 'home' }, files);
-    for (const path of paths) await world.get(0, path);
-    expect(world.seen.some(({ pop }) => pop !== 0)).toBe(true);
-    await world.pass(5);
-    expect(await world.watched(0)).toHaveLength(paths.length);
-  });
+  it.each([
+    ['max-age=0, stale-if-error=60', 8],
+    ['max-age=0', 0],
+  ])(
+    'with "%s" is watched %i of 8 times after its first use, with or without a parent',
+    async (cacheControl, count) => {
+      const paths = Array.from({ length: 8 }, (_, blog) => `/${blog}/feed`);
+      const files = Object.fromEntries(paths.map((path) => [path, { ...feed(), cacheControl }]));
+      world = await Publisher.start(4, { watch: ['*/feed'], shield: 'home' }, files);
+      for (const path of paths) await world.get(0, path);
+      expect(world.seen.some(({ pop }) => pop !== 0)).toBe(true);
+      await world.pass(5);
+      expect(await world.watched(0)).toHaveLength(count);
+    },
+  );
 
   it('costs hits no message, but a report that found the mailbox full is repeated', async () => {
     await start(1);
