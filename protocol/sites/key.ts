@@ -24,7 +24,7 @@ export const VERBATIM: Normalization = { dropParameters: [], sortParameters: fal
  * them. Such resources are never shared with other PoPs.
  */
 const FOREIGN_SIGNATURE =
-  /^(?:x-(?:amz|goog)-(?:signature|credential|security-token)|signature|sig|token|access_token|hmac|policy|key-pair-id|__token__|hdnts|hdnea|x-oss-signature|q-signature|jwt|auth_(?:key|token)|api_?key)$/;
+  /^(?:x-(?:amz|goog)-(?:signature|credential|security-token)|signature|sig|token|access_token|hmac|policy|key-pair-id|__token__|hdnts|hdntl|hdnea|md5|verify|x-oss-signature|q-signature|jwt|auth_(?:key|token)|api_?key)$/;
 
 /** Whether the value of a query parameter grants access. `name` must be in lower case. */
 export const isCredential = (name: string): boolean => name === SIGNATURE || FOREIGN_SIGNATURE.test(name);
