@@ -23,7 +23,7 @@ import type { CountedRequest, Resolved, ResolvedRequest } from '../admission/req
 import type { ResolverDeps } from '../admission/resolver.ts';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
 import { BackgroundQueues } from '../origins/background.ts';
-import type { OriginClient, OriginResponse } from '../origins/origin.ts';
+import type { OriginClient, OriginHead } from '../origins/origin.ts';
 import { type CachePolicy, cachePolicyOf } from '../semantics/cache-policy.ts';
 import type { Heuristic } from '../semantics/freshness.ts';
 import { RANGES_MAX } from '../semantics/ranges.ts';
@@ -111,7 +111,7 @@ export class EdgeContext {
   }
 
   /** Returns the cache policy of the file of which a response is a part, or which it confirms. */
-  policyOfWhole(resolved: Resolved, { status, headers, receivedAt }: OriginResponse): CachePolicy {
+  policyOfWhole(resolved: Resolved, { status, headers, receivedAt }: OriginHead): CachePolicy {
     return this.cachePolicyOf(
       resolved,
       { status: status === 206 || status === 304 ? 200 : status, headers },

@@ -21,6 +21,7 @@ import {
   storedFields,
 } from '../cache/stored-response.ts';
 import { bodiless } from '../messages/messages.ts';
+import type { OriginHead } from '../origins/origin.ts';
 import { bornAtOf } from '../semantics/cache-policy.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { unknownPartOf, variantFor } from '../semantics/variants.ts';
@@ -319,14 +320,14 @@ export class Fills {
         ...obtained,
         fetched: { ...obtained.fetched, response: result },
       });
-    if (result === 'refused') this.#withdrawExpired(request, response.status);
+    if (result === 'refused') this.#withdrawExpired(request, response);
     return this.#discard(fill, result);
   }
 
   /** An origin may refuse background requests, or the credentials of one reader, and still serve other clients. */
-  #withdrawExpired(request: FillRequest, status: number, successor?: Replica): void {
+  #withdrawExpired(request: FillRequest, response: OriginHead, successor?: Replica): void {
     if (!isOwnRequest(request) && request.lane !== 'authorized' && !sliceOf(request.resolved.key))
-      void withdrawExpired(this.#context, request.stored, status, successor);
+      void withdrawExpired(this.#context, request.resolved, request.stored, response, successor);
   }
 
   /** Returns the stored response for a client whose fill has got an error. */
@@ -361,9 +362,11 @@ export class Fills {
     if (obtained.kind === 'replaced') return { ...obtained.fetched, kind: 'uncacheable', why: 'partial' };
     const outcome = this.#evaluate(fill, request, obtained.fetched);
     if (outcome.kind === 'uncacheable' && outcome.why !== 'overload')
-      this.#withdrawExpired(request, outcome.response.status);
+      this.#withdrawExpired(request, outcome.response);
     if (outcome.kind === 'streaming' && isRefusal(outcome.status) && request.stored?.status === 200)
-      void outcome.stored.then((replica) => this.#withdrawExpired(request, outcome.status, replica));
+      void outcome.stored.then((replica) =>
+        this.#withdrawExpired(request, obtained.fetched.response, replica),
+      );
     if (outcome.kind === 'streaming' && isParticular(outcome.variant))
       void outcome.stored.then((replica) => replica && this.commonVariants.consider(request, replica));
     return outcome;

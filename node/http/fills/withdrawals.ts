@@ -1,10 +1,12 @@
 import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
+import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
+import type { OriginHead } from '../origins/origin.ts';
 
 /** Statuses that tell what has become of a resource. Others concern one request, or the state of the origin. */
-const CONCLUSIVE = new Set([200, 204, 301, 302, 303, 307, 308, 401, 403, 404, 410, 451]);
+const CONCLUSIVE = new Set([200, 204, 301, 302, 303, 307, 308, 401, 402, 403, 404, 410, 451]);
 /** A soft purge of one URL. */
 const SOFT = {
   views: [],
@@ -23,11 +25,16 @@ const SOFT = {
  * their stale use at the other holders. Never rejects.
  */
 export async function withdrawExpired(
-  { deps: { index, demand, written, cluster } }: EdgeContext,
+  context: EdgeContext,
+  resolved: Resolved,
   stored: StoredResponse | undefined,
-  status: number,
+  response: OriginHead,
   successor?: Replica,
 ): Promise<void> {
+  const { index, demand, written, cluster } = context.deps;
+  // A large file is revalidated with a range, whose response speaks for all of it if it forbids storing.
+  const status =
+    response.status === 206 && context.policyOfWhole(resolved, response).refusal ? 200 : response.status;
   if (!stored || !CONCLUSIVE.has(status) || stored.fresh(demand.now())) return;
   const { site, key, key16, variant } = stored.replica;
   const isAlone = stored.isParticular || isRefusal(stored.status);

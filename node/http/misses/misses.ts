@@ -1,6 +1,6 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
-import { isFailure } from '../../../protocol/core/origin-statuses.ts';
+import { isFailure, isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import type { SlicedFile } from '../../../protocol/core/slices.ts';
@@ -22,16 +22,19 @@ import { detached, resolvedKey, sharedRequest, widened, withoutUnkeyed } from '.
 import type { SliceMisses } from '../fills/slices/slices.ts';
 import { MEASURED_MAX } from '../fills/stripped-responses.ts';
 import { isPassed, isUnlocked } from '../fills/url-records.ts';
+import { withdrawExpired } from '../fills/withdrawals.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { startOf } from '../origins/bodies.ts';
+import type { OriginHead } from '../origins/origin.ts';
 import type { AffectedFills } from '../proxy/proxy.ts';
 import { forwardRead } from '../proxy/reads.ts';
 import { isEventStream } from '../semantics/media-types.ts';
 import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
 import { namesStaticText } from '../semantics/offered-codings.ts';
+import { outlives } from '../semantics/removals.ts';
 import { ifRangeMatches, preferredValidator } from '../semantics/validators.ts';
 import { FACTS, unknownPartOf } from '../semantics/variants.ts';
-import { Crossings, isExpected, queueOf, speaksForAll } from './crossings.ts';
+import { Crossings, isExpected, queueOf, speaksForAll, withdraws } from './crossings.ts';
 import { Growth } from './growth.ts';
 import { MarkerKeeper } from './markers.ts';
 import { type Miss, Outcomes } from './outcomes.ts';
@@ -214,17 +217,16 @@ export class Misses implements SliceMisses, AffectedFills {
     if (!stored && exchange.request.mustRestore) exchange.request.restore();
     const forward = () => forwardRead(this.#context, exchange, { why }, stored);
     if (exchange.request.method !== 'HEAD' || !stored) return forward();
-    const { stalePolicy } = this.#context;
+    const { stalePolicy, deps } = this.#context;
     const { pauses } = this.#fills;
     const { key16 } = exchange.resolved;
     if (pauses.has(key16) && stalePolicy.allows(stored, exchange.request.lines))
       return this.#outcomes.staleIfErrorReply(stored, 'ORIGIN_UNREACHABLE', 429);
     return forward().then(
       (reply) => {
-        pauses.observe(exchange.resolved, exchange.request.lines, {
-          status: reply.status,
-          headers: reply.fields,
-        });
+        const head = { status: reply.status, headers: reply.fields, receivedAt: deps.clock.now() };
+        pauses.observe(exchange.resolved, exchange.request.lines, head);
+        this.#withdrawByHead(exchange, stored, head);
         return isFailure(reply.status) && stalePolicy.allows(stored, exchange.request.lines)
           ? this.#outcomes.staleIfErrorReply(stored, 'ORIGIN_UNREACHABLE', reply.status)
           : reply;
@@ -235,6 +237,15 @@ export class Misses implements SliceMisses, AffectedFills {
         return this.#outcomes.staleIfErrorReply(stored, code);
       },
     );
+  }
+
+  /** Lets a HEAD withdraw an expired response, as a GET would. */
+  #withdrawByHead(exchange: Exchange, stored: StoredResponse, head: OriginHead): void {
+    const { request, resolved } = exchange;
+    if (request.lane === 'authorized' || outlives(resolved, stored, head)) return;
+    const why = isRefusal(head.status) ? 'status' : this.#context.policyOfWhole(resolved, head).refusal;
+    if (why && withdraws(request, this.#crossings.unchanged(exchange), stored, head.status, why))
+      void withdrawExpired(this.#context, resolved, stored, head);
   }
 
   /** Tries fills until the request can use one. It continues here if that reply fails before its first byte. */

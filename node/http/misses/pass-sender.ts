@@ -256,9 +256,12 @@ export class PassSender {
     const { response } = fetched;
     const { status } = response;
     const stored = miss.stale?.stored;
-    if (!why || isDistress(status) || sent.directives.has('no-store')) return response;
-    if (stored && withdraws(request, sent, stored, status, why))
-      void withdrawExpired(this.#context, stored, status);
+    if (!why || isDistress(status)) return response;
+    const isUnwanted = sent.directives.has('no-store');
+    const isStillThere = isUnwanted && !policy.refusal && status < 300;
+    if (stored && !isStillThere && withdraws(request, sent, stored, status, why))
+      void withdrawExpired(this.#context, resolved, stored, response);
+    if (isUnwanted) return response;
     if (status !== 304) fills.cacheability.explain(resolved.key16, why);
     if (isSolitary) return response;
     if (status === 304) {

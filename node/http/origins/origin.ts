@@ -69,6 +69,8 @@ export interface OriginResponse {
   readonly firstByteMs?: number | undefined;
 }
 
+export type OriginHead = Pick<OriginResponse, 'status' | 'headers' | 'receivedAt'>;
+
 /** How the last requests to some origins have ended. A further one to `hanging` origins would probably time out. */
 export type Condition = 'well' | 'failing' | 'hanging';
 

@@ -1,4 +1,5 @@
 import { gunzipSync, gzipSync } from 'node:zlib';
+import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
 import { begin, end, get, held, origin, under } from './fill-fixture.ts';
 import type { Handler } from './origin.ts';
@@ -24,6 +25,7 @@ afterEach(end);
 describe.each([
   ['deleted', sends(404, {}, 'second')],
   ['behind a login', sends(302, { location: '/login' }, 'second')],
+  ['behind a paywall', sends(402, {}, 'second')],
   ['private', sends(200, { 'cache-control': 'private' }, 'second')],
 ])('An expired page that is now %s', (_how, withdrawn) => {
   it.each(['max-age=10', 'max-age=10, stale-while-revalidate=600'])(
@@ -40,6 +42,21 @@ describe.each([
   );
 
   it.each([
+    ['HEAD', {}],
+    ['HEAD', { cookie: '_ga=1' }],
+    ['GET', { 'cache-control': 'no-store' }],
+  ])('does not return after a %s with %j', async (method, headers) => {
+    await store(sends(200, { 'cache-control': 'max-age=10' }));
+    under.demand.push(20_000);
+    const visit = async () => (await request(`${under.url}/a`, { method, headers })).body.dump();
+    await visit();
+    expect(held('/a')).toHaveLength(1);
+    origin.handler = withdrawn;
+    await visit();
+    await stored(0);
+  });
+
+  it.each([
     ['authorization', 'down'],
     ['x-key', 'first'],
   ])('for a client with %s leaves "%s" for outages', async (name, left) => {
@@ -50,6 +67,35 @@ describe.each([
     origin.handler = sends(503, {}, 'down');
     expect(await text()).toBe(left);
   });
+});
+
+describe('An expired file in slices', () => {
+  it('is no longer served while it is revalidated, once its ranges are private', async () => {
+    const ranges = (control: string): Handler => {
+      const fields = { 'cache-control': control, etag: '"1"', 'content-range': 'bytes 0-32767/9000000' };
+      return sends(206, fields, 'x'.repeat(32_768));
+    };
+    const range = { range: 'bytes=0-32767' };
+    await store(ranges('max-age=10, stale-while-revalidate=600'), range);
+    origin.handler = ranges('private');
+    under.demand.push(20_000);
+    await get('/a', range);
+    await stored(0);
+  });
+});
+
+describe('An expired link', () => {
+  it.each(['token=a', 'md5=a&expires=1', 'hdntl=a', 'verify=1-a'])(
+    'with %s fails with its origin',
+    async (query) => {
+      await begin(sends(200, { 'cache-control': 'max-age=10' }));
+      await get(`/a?${query}`);
+      await expect.poll(() => held(`/a?${query}`), { interval: 2 }).toHaveLength(1);
+      origin.handler = sends(503, {}, 'down');
+      under.demand.push(20_000);
+      expect((await get(`/a?${query}`)).status).toBe(503);
+    },
+  );
 });
 
 describe('An error with the lifetime of all responses', () => {

@@ -119,6 +119,8 @@ describe.each(ROADS)('Through $name', (road) => {
     it.each<[string, Given]>([
       ['another entity tag', { fields: { ...FIELDS, etag: '"b"' } }],
       ['another length', { fields: { ...FIELDS, 'content-length': '5' }, body: 'other' }],
+      ['404', { status: 404, fields: FIELDS }],
+      ['no-store', { fields: { ...FIELDS, 'cache-control': 'no-store' } }],
     ])('drops the stored response if HEAD returns %s', async (_what, given) => {
       const received = await afterHead(given);
       expect(received.forwarded).toBeDefined();
@@ -127,8 +129,7 @@ describe.each(ROADS)('Through $name', (road) => {
 
     it.each<[string, Given]>([
       ['no validator', { fields: { 'cache-control': 'max-age=20' } }],
-      ['an error', { status: 404, fields: FIELDS }],
-      ['no-store', { fields: { ...FIELDS, 'cache-control': 'no-store' } }],
+      ['an error', { status: 405, fields: FIELDS }],
       [
         'a content coding outside the variant key',
         { fields: { ...FIELDS, 'content-encoding': 'zstd', etag: '"z"' } },
