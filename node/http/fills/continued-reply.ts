@@ -20,6 +20,8 @@ import { sharedRequest, unchangedRequest } from './requests.ts';
 
 // The sources from which a client's reply continues (`origins/body-reader.ts`). First the request takes the path of a miss
 // again, where it collapses with those of the other readers, and finds the remaining peers. Then it asks the origin.
+// A personal request or a range that reads shared bytes asks the origin for those first, because its miss may bring a response
+// for this client alone, which could not continue them.
 
 /** Times that a reply takes the path of a miss again. */
 const MISSES_MAX = 2;
@@ -37,8 +39,8 @@ export function isShareablePart(context: EdgeContext, resolved: Resolved, respon
 }
 
 /**
- * Returns the origin as the last source of a reply. The missing part of shared bytes is requested without personal headers.
- * Any other request goes as the client sent it. Nothing is stored.
+ * Returns the origin as the last source of a reply. Shared bytes are requested without personal headers: at first, and whenever
+ * a range can name them. Any other request goes as the client sent it. Nothing is stored.
  */
 export function originAsSource(
   context: EdgeContext,
@@ -47,6 +49,7 @@ export function originAsSource(
 ): Required<Pick<Sources<Piece>, 'next' | 'pause'>> {
   const { request, resolved, permit } = exchange;
   const { clock, origin } = context.deps;
+  let requests = 0;
   async function* counted(body: OriginBody): AsyncGenerator<Buffer> {
     for await (const piece of body) {
       await permit.received(piece.length);
@@ -62,7 +65,8 @@ export function originAsSource(
     },
     async next(range) {
       await permit.beforeFetch();
-      const isShared = request.lane !== 'personal' || (range.length > 0 && first.readers() === 'all');
+      const wantsShared = requests++ === 0 || range.length > 0;
+      const isShared = request.lane !== 'personal' || (wantsShared && first.readers() === 'all');
       const sent = isShared ? sharedRequest(context, exchange) : unchangedRequest(context, exchange);
       const headers: Fields = [
         ...withoutFields(sent.headers, 'accept-encoding'),
@@ -118,6 +122,8 @@ export function continuedReply(
   const { body, source, status, file, fields } = first;
   if (!source.isStored || file || body.whole) return first;
   const size = body.size ?? Number.POSITIVE_INFINITY;
+  const { lane, range: wanted } = exchange.request;
+  const wouldBePassed = lane === 'personal' || (wanted !== undefined && !source.stored && source.isCollapsed);
 
   async function* read(start = 0, end = size): AsyncGenerator<Piece> {
     const offer = offerOf(context, first);
@@ -129,19 +135,19 @@ export function continuedReply(
       mayContinue: ({ code }) =>
         hasBegun && (source.isCollapsed === true || !code.startsWith('ORIGIN_') || misses > 0),
       async next(range, failure) {
-        if (misses++ >= MISSES_MAX || !last.fallback || failure.code === 'ORIGIN_CHANGED')
+        const skipsMiss = misses === 0 && wouldBePassed && offer.readers() === 'all';
+        if (misses++ >= MISSES_MAX || skipsMiss || !last.fallback || failure.code === 'ORIGIN_CHANGED')
           return origin.next(range, failure);
         last = await replace(last, failure);
         if (last.source.stored) exchange.child?.reads(last.source.stored.replica);
         return offerOf(context, last);
       },
     };
-    // A client could join a range with others that it has, so equal bytes prove nothing about a range.
     const isStrong =
       status === 200 &&
       body.size !== undefined &&
       ifRangeMatches(preferredValidator(fields) ?? '', fields, offer.receivedAt);
-    const isCompared = end - start === size && (source.stored || (source.isCollapsed && !isStrong));
+    const isCompared = source.stored ? end - start === size : source.isCollapsed && !isStrong;
     for await (const piece of new BodyReader(
       offer,
       { start, end },

@@ -3,6 +3,7 @@ import type { BlobHash } from '../../../protocol/core/ids.ts';
 import type { Blobs, Follower } from '../../../protocol/core/ports/blobs.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Extent, Piece } from '../../../protocol/core/ports/extents.ts';
+import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { recycle } from '../messages/piece-pool.ts';
 import { Silence } from '../messages/silence.ts';
 import { STALLED } from '../origins/body-reader.ts';
@@ -243,6 +244,15 @@ export class StreamingBody implements Follower {
       this.#releaseFile();
       this.#drained();
     }
+  }
+
+  /** Like `read` with a choice, but yields nothing until the body has ended, or has kept arriving for `ms`. */
+  async *readAfterEnd(ms: number, start?: number, end?: number): AsyncGenerator<Piece> {
+    this.hurry();
+    await atMost(this.#clock, ms, this.#stored.promise);
+    // The wait for one more byte throws if the source has failed or stalls.
+    for await (const _ of this.read(this.#end, this.#end + 1, true));
+    yield* this.read(start, end, true);
   }
 
   #watchForStall(): void {

@@ -24,12 +24,12 @@ import type { OriginResponse } from '../origins/origin.ts';
 import { passedReply } from '../proxy/pass.ts';
 import { forwardRead, passRange } from '../proxy/reads.ts';
 import { isTransformable } from '../semantics/codings.ts';
-import { codingOf } from '../semantics/fields.ts';
+import { codingOf, firstOf } from '../semantics/fields.ts';
 import type { CodedResponse } from '../semantics/offered-codings.ts';
 import { offerOf, widenedFor } from '../semantics/offered-codings.ts';
 import { parseRanges, rangeIn } from '../semantics/ranges.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
-import { evaluate, revalidationFields } from '../semantics/validators.ts';
+import { evaluate, hasValidator, revalidationFields } from '../semantics/validators.ts';
 import { mayServeCommon, variantFor } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import { variantOf } from '../semantics/vary.ts';
@@ -242,6 +242,10 @@ export class Outcomes {
       return withEnded(ahead, (sent) => retainAfterRange(miss, joined, sent));
     }
     const { status, headers, body, length, file, isReusable, rule, isFromPeer, receivedAt } = streaming;
+    const follow = (start?: number, end?: number) =>
+      isRendered(streaming)
+        ? body.readAfterEnd(this.#context.options.collapseTimeoutMs, start, end)
+        : body.read(start, end, true);
     return {
       status,
       fields: leader ? streaming.received : headers,
@@ -249,7 +253,7 @@ export class Outcomes {
         size: length,
         whole: file ? undefined : body.whole(length),
         read: (start, end) => body.read(start, end),
-        follow: leader ? undefined : (start, end) => body.read(start, end, true),
+        follow: leader ? undefined : follow,
         trailers: () => body.trailers,
       },
       source: whole
@@ -387,6 +391,15 @@ export class Outcomes {
     return this.staleIfErrorReply(held, failure.code, typeof status === 'number' ? status : undefined);
   }
 }
+
+/**
+ * Whether a page is sent while it is rendered. Each rendering may differ, as by a nonce, so no other could complete it if it
+ * breaks off. A collapsed request therefore waits for its end, as in nginx.
+ */
+const isRendered = ({ headers, length }: Streaming): boolean =>
+  length === undefined &&
+  !hasValidator(headers) &&
+  /^text\/html/i.test(firstOf(headers, 'content-type') ?? '');
 
 const codedResponseOf = ({ status, variant, headers, length, file }: Streaming): CodedResponse => ({
   status,

@@ -179,10 +179,14 @@ export class BodyReader<Bytes extends Piece> {
       offered.start === known.start &&
       (offered.end === known.end || model.length === undefined);
     if (!sent || !isAlike) return false;
+    const end = this.#at - known.start;
+    // A client could join its range with others that it has, so equal bytes alone prove nothing about a range.
+    const isRange = sent.length < end || this.#end < known.end;
+    if (isRange && preferredValidator(offer.headers) !== preferredValidator(model.headers)) return false;
     const [comparison, again] = [sent.comparison(), new BodyChecksum()];
     // A checksum serves one comparison.
     this.#sent = undefined;
-    for await (const piece of bytesOf(offer.read(0, sent.length, false))) {
+    for await (const piece of bytesOf(offer.read(end - sent.length, end, false))) {
       comparison.add(piece);
       again.add(piece);
     }

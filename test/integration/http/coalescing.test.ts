@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import type { ServerResponse } from 'node:http';
 import { setTimeout as pause } from 'node:timers/promises';
 import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
@@ -67,6 +68,51 @@ describe('Request collapsing', () => {
     expect(digest(await second.body.bytes())).toBe(digest(body));
     await expect.poll(() => held('/a').length).toBe(1);
     expect(origin.seen).toHaveLength(1);
+  });
+
+  it.each([
+    [{ cookie: 'session=1' }, 'stalls', { etag: '"1"' }],
+    [{ cookie: 'session=1' }, 'is cut', {}],
+    [{ range: 'bytes=100-' }, 'stalls', { etag: '"1"' }],
+    [{ range: 'bytes=100-' }, 'is cut', { etag: 'W/"1"' }],
+  ])('completes a request with %j if the shared response %s', async (own, fault, validator) => {
+    const page = randomBytes(200_000);
+    let first: ServerResponse | undefined;
+    await begin(
+      ({ headers }, response) => {
+        if (headers.cookie) return void response.writeHead(200, { 'cache-control': 'private' }).end('own');
+        response.writeHead(200, {
+          'cache-control': 'max-age=60',
+          'content-length': page.length,
+          ...validator,
+        });
+        if (first) return void response.end(page);
+        first = response;
+        response.write(page.subarray(0, 100_000));
+      },
+      { options: { collapseTimeoutMs: 300 } },
+    );
+    const guest = await request(`${under.url}/a`);
+    guest.body.on('error', () => undefined).resume();
+    const other = await request(`${under.url}/a`, { headers: own });
+    if (fault === 'is cut') first?.destroy();
+    expect(page.subarray('range' in own ? 100 : 0).equals(await other.body.bytes())).toBe(true);
+    guest.body.destroy();
+  });
+
+  it('gives a collapsed request another rendering of a page that breaks off', async () => {
+    let first: ServerResponse | undefined;
+    await begin((_, response) => {
+      response.writeHead(200, { 'cache-control': 'max-age=60', 'content-type': 'text/html' });
+      if (first) response.end('nonce 2');
+      else response.write('nonce 1');
+      first ??= response;
+    });
+    (await request(`${under.url}/a`)).body.on('error', () => undefined).resume();
+    const other = get('/a');
+    await pause(100);
+    first?.destroy();
+    expect(String((await other).bytes)).toBe('nonce 2');
   });
 
   it('gives each concurrent request its own variant', async () => {

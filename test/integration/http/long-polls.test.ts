@@ -108,7 +108,7 @@ describe('A response without a length, under the lifetime of a rule', () => {
   });
 
   it.each([
-    { 'content-type': 'text/html; charset=utf-8' },
+    { 'content-type': 'text/css; charset=utf-8' },
     { 'content-type': 'application/gzip' },
     { 'content-type': 'video/mp4', etag: '"1"' },
   ])('is shared while it arrives, and stored, with %j', async (head) => {
@@ -118,14 +118,17 @@ describe('A response without a length, under the lifetime of a rule', () => {
     await expect.poll(() => held('/live').length).toBe(1);
   });
 
-  it('is shared and stored if it could have been a stream, but ends in time', async () => {
-    await beginHolding(600_000, { 'content-type': 'application/json' });
-    await view();
-    const second = text('/live');
-    await get('/other', { 'cache-control': 'only-if-cached' });
-    open[0]?.end('end');
-    expect(await second).toBe('from 1;end');
-    await expect.poll(() => held('/live').length).toBe(1);
-    expect(origin.seen).toHaveLength(1);
-  });
+  it.each(['application/json', 'text/html'])(
+    'is shared and stored as %s if it ends in time',
+    async (type) => {
+      await beginHolding(600_000, { 'content-type': type });
+      await view();
+      const second = text('/live');
+      await get('/other', { 'cache-control': 'only-if-cached' });
+      open[0]?.end('end');
+      expect(await second).toBe('from 1;end');
+      await expect.poll(() => held('/live').length).toBe(1);
+      expect(origin.seen).toHaveLength(1);
+    },
+  );
 });

@@ -110,6 +110,13 @@ describe('A parent', () => {
     },
   );
 
+  it('does not pass on the failure of its own client, whose body breaks off before the first byte', async () => {
+    cluster = await DistantCluster.start({ shield: 'home' });
+    await cluster.warm('a');
+    cluster.origin.faultOf = () => (cluster.origin.requests === 1 ? { cutMs: 1_000 } : {});
+    expect(await cluster.get('/a/new~100', NEAR, FAR)).toMatchObject([{ isWhole: false }, { isWhole: true }]);
+  });
+
   it('that is refused fails no client of a child that has seen an outage', async () => {
     cluster = await DistantCluster.start({ shield: 'home' });
     await cluster.warm('a');

@@ -75,7 +75,7 @@ export class DistantCluster {
     /** Whether a request is allowed. Others get 404. */
     admits: (_headers: ReadonlyMap<string, string>, _pop: number): boolean => true,
     /** What goes wrong with a request: a late head, another status, or a long pause before the second piece. */
-    faultOf: (_pop: number): { delayMs?: number; status?: number; stallMs?: number } => ({}),
+    faultOf: (_pop: number): { delayMs?: number; status?: number; stallMs?: number; cutMs?: number } => ({}),
     requests: 0,
     bytes: 0,
     /** Responses that are neither read to their end nor closed. */
@@ -276,7 +276,8 @@ export class DistantCluster {
     const { origin } = this;
     const originMs = ORIGIN_MS[placeOf(pop)] ?? 0;
     const pause = (ms: number) => new Promise<void>((resolve) => void clock.after(ms, resolve));
-    async function* piecesOf(body: Buffer, stallMs?: number) {
+    async function* piecesOf(body: Buffer, { stallMs, cutMs }: ReturnType<typeof origin.faultOf>) {
+      if (cutMs) await pause(cutMs).then(() => Promise.reject(new PresageError('ORIGIN_UNREACHABLE')));
       let window = origin.startsSlowly ? FIRST_WINDOW_BYTES : Number.POSITIVE_INFINITY;
       for (let at = 0; at < body.length; window *= 2) {
         const piece = body.subarray(at, at + Math.min(window, PIECE_BYTES));
@@ -307,7 +308,7 @@ export class DistantCluster {
       const [range] = parseRanges(new Map(headers).get('range') ?? '', whole.length) ?? [];
       const body = whole.subarray(range?.start, range?.end);
       origin.open += 1;
-      const stream = Readable.from(piecesOf(body, fault.stallMs), { objectMode: false }).once('close', () => {
+      const stream = Readable.from(piecesOf(body, fault), { objectMode: false }).once('close', () => {
         origin.open -= 1;
       });
       return {

@@ -74,8 +74,8 @@ export class ChildResponse {
     };
     let bytes = 0;
     try {
-      // Until its first piece, a stored body may turn out to be lost.
-      if (!source.stored && !file) begin();
+      // Until its first piece, a stored body may turn out to be lost, and the fetch of another request may fail.
+      if (!source.stored && !source.isCollapsed && !file) begin();
       for await (const piece of body.whole ? [body.whole] : bytesOf(body.read())) {
         begin();
         for (let at = 0; at < piece.length; at += PIECE_BYTES) {
