@@ -7,6 +7,8 @@ import type { Arrival, Recording, Representation, Request } from './record.ts';
 const PIECE_BYTES = 256 * 1024;
 /** Size of a body whose status is not 200. */
 const REFUSAL_BYTES = 600;
+/** Statuses for a PoP that the origin does not admit: by an allow list, by one with a login for others, and by country. */
+const DENIALS = [401, 403, 451];
 /** The last byte of the addresses that a login by address admits. */
 export const STAFF_HOST = 9;
 
@@ -22,6 +24,7 @@ export interface Reply
 export function representationOf(plot: Plot, page: Page, request: Request, now: number): Representation {
   const past = plot.steps.filter((step) => step.page === page && step.at <= now);
   const version = past.filter(({ type }) => type === 'edit').length;
+  const isPrivate = past.findLast((step) => step.type === 'edit')?.isPrivate;
   const { guestStatus } = past.findLast((step) => step.type === 'admit') ?? page;
   const logins = page.logins.filter((login) => login !== 'link' || now < page.linksExpireAt);
   const member = logins.map((login) => memberBy(login, request)).find(Boolean) ?? NOBODY;
@@ -34,6 +37,7 @@ export function representationOf(plot: Plot, page: Page, request: Request, now: 
     'content-type': page.path.endsWith('.zip') || page.bytes > PIECE_BYTES ? 'application/zip' : 'text/html',
     'surrogate-key': tagOf(page),
     ...(member ? page.memberHeaders : page.guestHeaders),
+    ...(isPrivate && { 'cache-control': 'private' }),
     ...(status === 302 && { location: '/login' }),
     ...(status === 200 && {
       ...(etag && { etag }),
@@ -68,7 +72,7 @@ export class Application {
     const id = arrivals.length;
     const whole = representationOf(plot, page, request, at);
     const fault = sender !== undefined && sender === plot.refusedPop ? 'refused' : this.#faultOf(page, at);
-    const error = fault === 'refused' ? 403 : fault;
+    const error = fault === 'refused' ? DENIALS[plot.seed % DENIALS.length] : fault;
     const reply =
       typeof error === 'number' ? errorReply(error) : pageReply({ id, page, request, whole, fault });
     const headers = { ...reply.headers, [ARRIVAL_ID]: String(id) };

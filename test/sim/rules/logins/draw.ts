@@ -28,8 +28,20 @@ const LOGINS: readonly Login[] = [
   'tracker',
 ];
 const EXTRAS: readonly Extra[] = ['analytics', 'language', 'app', 'lapsed'];
-const FAULTS: readonly Fault[] = ['hang', 'hang', 'reset', 'cut', 'stall', 429, 500, 503, 503];
-const REFUSALS = [401, 403, 404, 302];
+const FAULTS: readonly Fault[] = [
+  'hang',
+  'hang',
+  'reset',
+  'cut',
+  'cut',
+  'stall',
+  'stall',
+  429,
+  500,
+  503,
+  503,
+];
+const REFUSALS = [401, 402, 403, 404, 302];
 const VARIES = [
   'Cookie',
   'Cookie',
@@ -176,15 +188,17 @@ function drawSteps(draws: SeededDraws, page: Page, index: number, pops: number):
   for (let at = draws.between(0, 2_000); at < PLOT_MS; ) {
     const add = (action: Action, afterMs: number) => steps.push({ ...action, at: at + afterMs, page });
     const person = draws.pick(audience);
-    if (draws.chance(unrest)) for (const event of draws.pick(troubles)(draws, pops)) add(event, 0);
-    else if (draws.chance(crowding))
+    const events = draws.chance(unrest) ? draws.pick(troubles)(draws, pops) : [];
+    for (const event of events) add(event, 0);
+    // The fault of one request matters most if others wait for it.
+    if (events.length > 0 ? events[0]?.type === 'fault' : draws.chance(crowding))
       for (const one of draws.shuffled(audience).slice(0, isLarge ? 3 : AUDIENCE))
         add(drawVisit(draws, page, one, wish), draws.between(0, 200));
-    else if (!isLarge && draws.chance(0.03))
+    else if (events.length === 0 && !isLarge && draws.chance(0.03))
       // One person polls the page, while nobody else comes.
       for (let left = draws.between(3, 20); left > 0 && at < PLOT_MS; left--, at += 900)
         add({ type: 'visit', person, method: 'GET', headers: {} }, 0);
-    else add(drawVisit(draws, page, person, wish), 0);
+    else if (events.length === 0) add(drawVisit(draws, page, person, wish), 0);
     at += draws.between(1, draws.pick([100, 1_000, isLarge ? 30_000 : 8_000]));
   }
   return steps;
@@ -201,6 +215,7 @@ const TROUBLES: readonly ((draws: SeededDraws, pops: number) => Action[])[] = [
   (draws, pops) => [drawPurge(draws, pops)],
   (draws, pops) => [{ type: 'edit' }, ...(draws.chance(0.6) ? [drawPurge(draws, pops)] : [])],
   (draws) => [{ type: 'admit', guestStatus: draws.pick([200, 200, ...REFUSALS]) }],
+  (draws) => [{ type: 'edit', isPrivate: draws.chance(0.8) }],
   (draws) => [{ type: 'fault', fault: draws.pick(FAULTS) }],
   (draws) => [{ type: 'outage', fault: draws.pick(['reset', 500, 503]), ms: draws.between(500, 5_000) }],
 ];

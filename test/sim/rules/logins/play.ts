@@ -5,6 +5,9 @@ import { bodyOf, markOf, marksIn } from './marks.ts';
 import { type Extra, type Login, type Page, type Purge, type Step, tagOf, type Visit } from './plot.ts';
 import type { Exchange, Received, Recording, Request } from './record.ts';
 
+/** Parameters of signed links: a usual one, and those of nginx, Akamai and Cloudflare. */
+const TOKENS = ['token', 'md5', 'hdntl', 'verify'];
+
 /** The caches on which a plot is played. */
 export interface Caches {
   /** The first byte of the addresses of clients. */
@@ -76,7 +79,7 @@ function requestOf({ path }: Page, { person, method, headers }: Visit): Request 
   ].filter(Boolean);
   return {
     method,
-    target: has('link') ? `${path}?token=${credential('link')}` : path,
+    target: has('link') ? `${path}?${TOKENS[person.id % TOKENS.length]}=${credential('link')}` : path,
     headers: {
       'user-agent': 'Firefox',
       accept: '*/*',

@@ -77,8 +77,8 @@ export interface Purge {
 export type Action =
   | Visit
   | Purge
-  /** The page gets a new version. */
-  | { readonly type: 'edit' }
+  /** The page gets a new version, which may be `private` for all clients. */
+  | { readonly type: 'edit'; readonly isPrivate?: boolean }
   /** From now on, guests get this status. With 200, the page is public. */
   | { readonly type: 'admit'; readonly guestStatus: number }
   /** The origin fails the next request for the page. */

@@ -96,25 +96,28 @@ function coversError(one: Case, source: Arrival): boolean {
   );
 }
 
-/** Whether a PoP that had the response has passed a refusal on to a guest since its expiry. */
+/** Whether a PoP that had the response has passed a refusal or a private page on to a guest since its expiry. */
 function isWithdrawn({ others, arrivals, startedAt, page }: Case, sources: readonly Arrival[]): boolean {
-  const isPlain = ({ request, visit }: Exchange) =>
-    isAnonymous(request) && visit.method === 'GET' && Object.keys(visit.headers).length === 0;
+  const isPlain = ({ visit }: Exchange) => visit.method === 'GET' && Object.keys(visit.headers).length === 0;
+  const isWithdrawal = (later: Arrival) =>
+    !isStorable(later) && (later.whole.status !== 200 || later.headers['cache-control'] === 'private');
   const readersOf = (arrival: Arrival) =>
     others.filter(
       (other) =>
-        isPlain(other) &&
+        isAnonymous(other.request) &&
+        other.visit.method !== 'POST' &&
         other.received?.isWhole &&
         other.received.headers[ARRIVAL_ID] === String(arrival.id),
     );
-  const holders = sources.flatMap(readersOf).map(({ visit }) => visit.person.pop);
+  const holders = sources
+    .flatMap(readersOf)
+    .filter(isPlain)
+    .map(({ visit }) => visit.person.pop);
   const expiry = Math.max(...sources.map((source) => answeredAt(source) + lifetimeMs(source))) + SLACK_MS / 2;
   return (
     !page.rule.authorize &&
     arrivals
-      .filter(
-        (later) => later.at > expiry && isAnswered(later) && later.whole.status !== 200 && !isStorable(later),
-      )
+      .filter((later) => later.at > expiry && isAnswered(later) && isWithdrawal(later))
       .flatMap(readersOf)
       .some(
         ({ visit, request, endedAt }) =>

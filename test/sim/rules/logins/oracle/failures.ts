@@ -12,7 +12,9 @@ const PATIENCE_MS = 50_000;
 /** Whether the status comes from a fault, and not from the application. */
 export function isError({ received, recording }: Case): boolean {
   const source = recording.arrivals[Number(received?.headers[ARRIVAL_ID])];
-  return source?.fault === 'refused' || ![200, 206, 302, 304, 401, 403, 404].includes(received?.status ?? 0);
+  return (
+    source?.fault === 'refused' || ![200, 206, 302, 304, 401, 402, 403, 404].includes(received?.status ?? 0)
+  );
 }
 
 export function failure(one: Case): string | undefined {

@@ -9,7 +9,7 @@ const PERSONAL_HEADERS = ['cookie', 'authorization', 'x-key', 'x-app'];
 const personalHeadersOf = ({ headers }: Request): string[] =>
   PERSONAL_HEADERS.filter((name) => name in headers);
 
-export const isSigned = ({ target }: Request): boolean => target.includes('?token=');
+export const isSigned = ({ target }: Request): boolean => target.includes('?');
 export const isAnonymous = (request: Request): boolean =>
   personalHeadersOf(request).length === 0 && !isSigned(request);
 
