@@ -30,8 +30,10 @@ export function representationOf(plot: Plot, page: Page, request: Request, now: 
   const member = logins.map((login) => memberBy(login, request)).find(Boolean) ?? NOBODY;
   const status = member ? 200 : guestStatus;
   const owner = page.personal.includes('body') ? member : NOBODY;
+  // No cache could tell the file behind a link from the one after its expiry if both had one validator.
+  const kind = owner && request.target.includes('?') ? 'own' : page.etag;
   const etag = { none: '', weak: `W/"v${version}"`, common: `"v${version}"`, own: `"v${version}.${owner}"` }[
-    page.etag
+    kind
   ];
   const headers = {
     'content-type': page.path.endsWith('.zip') || page.bytes > PIECE_BYTES ? 'application/zip' : 'text/html',
@@ -153,7 +155,7 @@ function selectionOf(
     headers['if-none-match']?.split(/, */).includes(etag ?? '') ??
     (date && headers['if-modified-since'] === date);
   if (isUnchanged && method !== 'POST') return { status: 304, start: 0, end: 0 };
-  const isSameVersion = [undefined, page.etag !== 'weak' && etag, date].includes(headers['if-range']);
+  const isSameVersion = [undefined, !etag?.startsWith('W/') && etag, date].includes(headers['if-range']);
   const range = page.hasRanges && method === 'GET' && isSameVersion && rangeOf(request);
   if (!range) return { status: 200, start: 0, end: page.bytes };
   if (range.start >= page.bytes) return { status: 416, start: 0, end: 0 };
