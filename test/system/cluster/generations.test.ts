@@ -55,8 +55,7 @@ it.runIf(IS_LONG)(
     /** Runs a command of the runbooks, with the names of this cluster. */
     const runbook = (command: string) => {
       const [, line = ''] = new RegExp(`^presage keys (${command} .*)$`, 'm').exec(RUNBOOKS) ?? [];
-      const words = line.replace('--out sin1', `--out ${out}`).replace(' sin1', ' pop0').split(' ');
-      return keys(...words.map((word) => own[word] ?? word));
+      return keys(...line.split(' ').map((word) => own[word] ?? word));
     };
     expect(await runbook('members')).toContain('generation 3 starts with pop0, pop1\n');
     await decides(survivor, 2);
@@ -69,7 +68,9 @@ it.runIf(IS_LONG)(
       'pop2',
     );
 
-    expect(await runbook('replace')).toContain('generation 5 starts with pop1\n');
+    expect(await keys('replace', 'pop0', '--out', out, '--via', via)).toContain(
+      'generation 5 starts with pop1\n',
+    );
     await has(pops[0]!, 'POP_RETIRED');
     await pops[0]!.stop();
     rmSync(join(out, 'data'), { recursive: true });
