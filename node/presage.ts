@@ -34,6 +34,7 @@ function rankOf(version: string): number {
  * plant code there. For the same reason it ignores `HOME`, which `sudo` may pass on.
  */
 function compileCache(): string | undefined {
+  if (process.env.NODE_COMPILE_CACHE !== undefined) return process.env.NODE_COMPILE_CACHE;
   if (import.meta.url.endsWith('.ts'))
     return fileURLToPath(new URL('../node_modules/.cache/presage', import.meta.url));
   try {
@@ -53,7 +54,7 @@ async function main(): Promise<void> {
     process.env.UV_THREADPOOL_SIZE = String(
       Math.min(FILE_THREADS.max, FILE_THREADS.perCore * os.availableParallelism()),
     );
-  const cache = process.env.NODE_COMPILE_CACHE ?? compileCache();
+  const cache = compileCache();
   if (cache) {
     nodeModule.enableCompileCache(cache);
     // Worker threads and child processes inherit the cache. With it, a worker takes 21 MB instead of 55.
