@@ -115,7 +115,7 @@ function drawPage(draws: SeededDraws, index: number): Page {
   const guestHeaders =
     isLarge && draws.chance(0.6) ? { 'cache-control': 'max-age=600' } : drawDirectives(draws, 0.05);
   const folder = draws.pick(['app', 'app', 'files', 'livechat', 'assets']);
-  return {
+  const page: Page = {
     path: `/${folder}/p${index}x${draws.pick(['', '.php', '.html', '.zip'])}`,
     logins,
     guestStatus: draws.chance(logins.length > 0 ? 0.3 : 0.1) ? draws.pick(REFUSALS) : 200,
@@ -146,6 +146,9 @@ function drawPage(draws: SeededDraws, index: number): Page {
     linksExpireAt: draws.between(5_000, 1.5 * PLOT_MS),
     rule: Object.assign({}, ...Array.from({ length: draws.pick([0, 0, 0, 1, 2]) }, () => draws.pick(RULES))),
   };
+  // With `authorize`, the operator declares that all readers get the same file, so its slices may be fetched for any of them.
+  const isOneFile = page.rule.authorize && page.hasRanges;
+  return isOneFile ? { ...page, personal: page.personal.filter((what) => what !== 'body') } : page;
 }
 
 /** `caution` is the probability that the origin forbids sharing. */

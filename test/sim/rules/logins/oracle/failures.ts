@@ -38,9 +38,10 @@ export function failure(one: Case): string | undefined {
   return endedAt - startedAt > PATIENCE_MS ? `failure: a request waits for a timeout${cause}` : undefined;
 }
 
-/** A response never mixes versions, so it is cut if the origin has replaced the one that it began with. */
+/** A response never mixes versions, so it is cut if the origin no longer has the one that it began with for its client's address. */
 const isVersionGone = ({ received, page, steps, direct, visit, endedAt }: Case): boolean =>
   (steps.some(({ type }) => type === 'edit' || type === 'admit') ||
+    page.logins.includes('address') ||
     (visit.person.has.includes('link') && page.linksExpireAt <= endedAt)) &&
   direct.some(({ stamp }) => stamp !== received?.stamps[0]?.text);
 
