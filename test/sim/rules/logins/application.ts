@@ -30,8 +30,10 @@ export function representationOf(plot: Plot, page: Page, request: Request, now: 
   const member = logins.map((login) => memberBy(login, request)).find(Boolean) ?? NOBODY;
   const status = member ? 200 : guestStatus;
   const owner = page.personal.includes('body') ? member : NOBODY;
-  // No cache could tell the file behind a link from the one after its expiry if both had one validator.
-  const kind = owner && request.target.includes('?') ? 'own' : page.etag;
+  // With one validator, no cache could tell the public file from that for a link, or from a shareable one for an address.
+  const isOfAddress =
+    page.logins.includes('address') && !page.memberHeaders['cache-control']?.includes('private');
+  const kind = owner && (isOfAddress || request.target.includes('?')) ? 'own' : page.etag;
   const etag = { none: '', weak: `W/"v${version}"`, common: `"v${version}"`, own: `"v${version}.${owner}"` }[
     kind
   ];
