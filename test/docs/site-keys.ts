@@ -30,7 +30,8 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
   ownAddress:
     'The client address that Presage states in [background requests](origin-traffic.md#background-requests), by default `"198.51.100.1"`. With `false` it states none, so the origin sees the address of the PoP.',
   shareCookies: '`true` sends the `Set-Cookie` of a stored response to all clients',
-  private: 'Whether clients need a signed URL or a token; see [Private sites](../guides/rules.md#private-sites)',
+  private:
+    'Whether clients need a signed URL or a token; see [Private sites](../guides/rules.md#private-sites)',
   accessKeys:
     'Names of the keys that sign URLs and tokens. The first one signs; all are accepted. By default, a private site has one.',
   prefetch:
@@ -45,10 +46,13 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
     'Which parts of the query are ignored: `{ dropParameters = ["utm_*"], sortParameters = true, ignoreQuery = false }`. A change [keeps the stored responses](../guides/changing.md#the-cache).',
   rules: '[Rules](../guides/rules.md) in their order. `moreRules` continues the list.',
   preset: 'Name of a [preset](../guides/presets.md), whose rules follow your own',
-  trial: '`true` runs the preset in [shadow mode](../guides/changing.md#test-a-rule-in-shadow-mode), without effect on clients',
-  certificate: '`"auto"` orders one [TLS certificate](../guides/https.md#automatic-certificates) for all `hosts` except `*`',
+  trial:
+    '`true` runs the preset in [shadow mode](../guides/changing.md#test-a-rule-in-shadow-mode), without effect on clients',
+  certificate:
+    '`"auto"` orders one [TLS certificate](../guides/https.md#automatic-certificates) for all `hosts` except `*`',
   certificateNames: 'Further names of that certificate, also wildcards',
-  watch: 'The [indexes](../guides/presets.md#replicate-new-files) whose new files are replicated before their first request',
+  watch:
+    'The [indexes](../guides/presets.md#replicate-new-files) whose new files are replicated before their first request',
   watchInterval: 'Time between two checks of an index; by default `"1m"`',
   dnsPops:
     '`2` names [a second PoP](../guides/dns.md#health-checks) in each DNS response, so that browsers fail over by themselves',

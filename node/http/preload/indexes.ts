@@ -64,7 +64,8 @@ export async function addIndex(
       const { code, message, data } = coded(error, 'INPUT_MALFORMED');
       // A mirror that lacks all lists is broken.
       if (named.isOptional && isLacking(data.status) && ++skipped.lacking < indexes.size - 1) continue;
-      const usual = 'Check the URL. docs/guides/events.md#preload-files lists the formats that Presage reads.';
+      const usual =
+        'Check the URL. docs/guides/events.md#preload-files lists the formats that Presage reads.';
       const remedy = code.startsWith('INPUT_') ? usual : data.remedy;
       throw new PresageError(code, `${named.url}: ${message}`, { remedy }, error);
     }
