@@ -20,6 +20,8 @@ export interface Served {
   readonly process: ChildProcess;
   /** Base URL, without a path. */
   readonly url: string;
+  /** The server through which some of its misses go. Its processor time counts too. */
+  readonly parent?: Served;
 }
 
 const program = (name: string) => fileURLToPath(new URL(name, import.meta.url));
@@ -78,22 +80,23 @@ export async function startPresage(
   return { process: child, url };
 }
 
-/** Starts nginx with one worker, `proxy_cache` on disk, an open file cache and request collapsing. */
+/** Starts nginx with one worker, `proxy_cache` on disk, an open file cache and request collapsing. Origins take turns. */
 export async function startNginx(
   directory: string,
-  origin: string,
+  origins: string | readonly string[],
   nginx = 'nginx',
 ): Promise<Served & { secure: string }> {
   const [port, securePort] = [await freePort(), await freePort()];
   const { certificate, key } = await certificates(directory);
   const file = join(directory, 'nginx.conf');
+  const upstreams = [origins].flat().map((origin) => `server ${new URL(origin).host};`);
   await writeFile(
     file,
     `worker_rlimit_nofile 16384;${nginxConfig(`
   tcp_nopush on;
   proxy_cache_path ${directory}/cache levels=1:2 keys_zone=bench:64m max_size=10g inactive=1d use_temp_path=off;
   open_file_cache max=10000;
-  upstream origin { server ${new URL(origin).host}; keepalive 128; keepalive_requests 1000000000; }
+  upstream origin { ${upstreams.join(' ')} keepalive 128; keepalive_requests 1000000000; }
   server {
     listen 127.0.0.1:${port};
     listen 127.0.0.1:${securePort} ssl http2;

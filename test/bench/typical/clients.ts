@@ -176,6 +176,7 @@ class Connection {
   }
 
   async fetch(requests: readonly Request[]): Promise<void> {
+    if (this.socket.destroyed) throw new Error('the server has closed a connection');
     this.#waiting = Promise.withResolvers();
     this.socket.write(this.#speaker.encode(requests), 'latin1');
     const bytes = await this.#waiting.promise;

@@ -1,3 +1,5 @@
+import { mkdir } from 'node:fs/promises';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CORES, type Served, startNginx, startPresage, stop } from '../http-servers.ts';
 import { cpuSeconds, mainThreadSeconds, pin, residentMiB, say } from '../processes.ts';
@@ -16,7 +18,7 @@ const PEER_REQUESTS = 1_500;
 
 type Name = keyof typeof CASES;
 const THREADED: readonly Name[] = ['hits', 'catalogue', 'uncacheable', 'misses'];
-export const TYPICAL = [...Object.keys(CASES), 'peer', 'shares'];
+export const TYPICAL = [...Object.keys(CASES), 'peer', 'parent', 'shares'];
 
 export interface TypicalOptions {
   /** Some of `TYPICAL`. `shares` repeats the selected cases with two threads. */
@@ -73,9 +75,22 @@ export async function measureTypical({ names, rounds, preset, directory }: Typic
       for (const name of cases) if (THREADED.includes(name)) shares.push(await stage.share(name, threaded));
       await stop(threaded);
     }
-    const throughPeer = (asker: Served, holder: Served) =>
-      stage.compare('peer', { ...CASES.misses, requests: PEER_REQUESTS }, asker, nginx, holder);
-    if (names.includes('peer')) compared.push(await withPeer(directory, url, throughPeer));
+    const misses = { ...CASES.misses, requests: PEER_REQUESTS };
+    // nginx has no peers, so it asks the origin.
+    const fromPeer = (asker: Served, holder: Served) => stage.compare('peer', misses, asker, nginx, holder);
+    if (names.includes('peer')) compared.push(await withPeer('peer', directory, url, fromPeer));
+    const throughParent = async (asker: Served, parent: Served) => {
+      await mkdir(join(directory, 'child'));
+      const child = await startNginx(join(directory, 'child'), [plain.url, url]);
+      started.push(child);
+      return stage.compare(
+        'parent',
+        misses,
+        { ...asker, parent },
+        { ...child, url: child.secure, parent: plain },
+      );
+    };
+    if (names.includes('parent')) compared.push(await withPeer('parent', directory, url, throughParent));
     return { compared, shares };
   } finally {
     for (const server of started) await stop(server);
@@ -179,7 +194,9 @@ class Stage {
     const { folder, requests, origin } = traffic;
     const { pid } = server.process;
     const counts = { ...this.#origin.counts };
-    const [all, main] = [await cpuSeconds(pid), await mainThreadSeconds(pid)];
+    const spent = async () =>
+      (await cpuSeconds(pid)) + (server.parent ? await cpuSeconds(server.parent.process.pid) : 0);
+    const [all, main] = [await spent(), await mainThreadSeconds(pid)];
     await clients.load(folder, draw, requests);
     await sleep(AFTERMATH_MS);
     for (const status of [200, 304] as const) {
@@ -191,7 +208,7 @@ class Stage {
     }
     const micros = (seconds: number) => (1e6 * seconds) / requests;
     return {
-      all: micros((await cpuSeconds(pid)) - all),
+      all: micros((await spent()) - all),
       main: micros((await mainThreadSeconds(pid)) - main),
     };
   }
