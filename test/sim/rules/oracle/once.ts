@@ -9,7 +9,7 @@ import {
 } from '../history.ts';
 import { PLAIN_HOST } from '../settings.ts';
 import { type Evidence, type Finding, isMarked, type Rule, TRAVEL_MS } from './evidence.ts';
-import { hasCredential, isPlain, isSafe, varyOf } from './http.ts';
+import { accepts, hasCredential, isPlain, isSafe, varyOf } from './http.ts';
 import { wastedRequests } from './waste.ts';
 
 /** Number of useless responses for a pattern of URLs after which a PoP must have stopped prefetching it. */
@@ -53,7 +53,10 @@ export function* repeatedRequests(
     const isInParts =
       isStorable(first) &&
       repeats.every(({ request }) => 'range' in request.headers || 'range' in first.request.headers);
-    if (!isInParts && !(mayMeetPurge(exchange, evidence) && isStorable(first)))
+    const isPurged = mayMeetPurge(exchange, evidence) || mayMeetWithdrawal(exchange, evidence);
+    const [second] = repeats.length === 1 && resets.length <= 1 ? repeats : [];
+    if (second && (isOtherWay(first, second) || (isNarrowed(first, second) && isStorable(first)))) continue;
+    if (!isInParts && !(isPurged && isStorable(first)))
       yield { what: 'the request of a client reached the origin more than once', exchange };
   }
 }
@@ -61,6 +64,37 @@ export function* repeatedRequests(
 /** The origin may have meant only the parent, so the child asks again. */
 const isFailureOfParent = ({ shield, response }: Arrival): boolean =>
   shield !== undefined && [undefined, 401, 403, 429, 451, 502, 503].includes(response?.status);
+
+/** The origin may fail only on the way of one PoP, so that tries a parent. */
+const isOtherWay = (first: Arrival, second: Arrival): boolean =>
+  isSafe(first.request) &&
+  first.shield === undefined &&
+  (first.response?.status ?? 0) >= 500 &&
+  second.shield !== undefined;
+
+/** Only text is decoded for a client. A response without a type is requested again, without the further codings. */
+function isNarrowed({ response }: Arrival, { request }: Arrival): boolean {
+  const coding = response?.headers['content-encoding'];
+  return coding !== undefined && !response?.headers['content-type'] && !accepts(request, coding);
+}
+
+/** A PoP purges an expired response whose successor cannot be stored. That also ends the fetches of other PoPs. */
+const mayMeetWithdrawal = (
+  { request, resource, startedAt, endedAt }: Exchange,
+  evidence: Evidence,
+): boolean =>
+  isSafe(request) &&
+  evidence
+    .arrivalsFor(resource)
+    .some(
+      (one) =>
+        one.answeredAt >= startedAt - TRAVEL_MS &&
+        one.answeredAt <= endedAt &&
+        (one.response?.status ?? 500) < 500 &&
+        ![206, 304].includes(one.response?.status ?? 0) &&
+        !('cookie' in one.request.headers) &&
+        !evidence.isStorable(one),
+    );
 
 /** Whether a read follows a change of its resource. The purge for a write may wait until a PoP stores the URL. */
 export const mayMeetPurge = ({ request, resource, endedAt }: Exchange, evidence: Evidence): boolean =>
