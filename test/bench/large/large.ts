@@ -76,7 +76,7 @@ export async function measureLarge(options: LargeOptions): Promise<LargeResult[]
       await withNginx(options.nginx, directory, url, traffic, async (others) => {
         const compare = (server: Served, holder?: Served) =>
           stage.compare(name, traffic, { name: 'Presage', server, ...(holder && { holder }) }, others);
-        if (traffic.source === 'peer') return withPeer(directory, url, compare);
+        if (traffic.source === 'peer') return withPeer('peer', directory, url, compare);
         const isSecure = traffic.protocol !== 'plain';
         const daemon = await startPresage(directory, url, { name, isSecure, flags: ['--http-threads', '1'] });
         await compare(daemon).finally(() => stop(daemon));
