@@ -1,3 +1,4 @@
+import { Readable } from 'node:stream';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { areStorable } from '../../../protocol/core/wire/http-metadata.ts';
 import type { Resolved } from '../admission/request.ts';
@@ -46,6 +47,19 @@ export async function freshen(
     return { kind: 'stored', replica, personal: update.filter(([name]) => policy.omit.includes(name)) };
   const isUsable = stored.replica.body && !index.purgedSince(ticket, stored.replica.tags);
   return isUsable ? { kind: 'replaced', headers } : undefined;
+}
+
+/** Turns a 304 whose result is not stored into a whole response for its client, so that the request is not repeated. */
+export function withStoredBody(
+  context: EdgeContext,
+  replica: Replica,
+  fetched: Fetched,
+  updated: Fields,
+): Fetched {
+  const { status, size } = replica;
+  const body = Readable.from(context.read(replica), { objectMode: false });
+  const headers: Fields = [...updated, ['content-length', String(size)]];
+  return { ...fetched, response: { ...fetched.response, status, headers, body, length: size, framed: true } };
 }
 
 function differOnlyInTime(a: Fields, b: Fields): boolean {

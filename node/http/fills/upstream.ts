@@ -1,4 +1,3 @@
-import { Readable } from 'node:stream';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import { isFailure } from '../../../protocol/core/origin-statuses.ts';
 import { arrived, type Replica } from '../../../protocol/core/replica.ts';
@@ -7,7 +6,7 @@ import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts'
 import type { Resolved } from '../admission/request.ts';
 import type { HedgedPull, ParentRoute, PeerFill, PeerUse } from '../cache/cluster.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { freshen } from '../cache/freshen.ts';
+import { freshen, withStoredBody } from '../cache/freshen.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { isRegistryManifest } from '../semantics/named-content.ts';
@@ -257,13 +256,9 @@ export class Upstream {
         personal: freshened.personal,
       };
     if (!freshened || stored.file) return undefined;
-    const { status, size } = stored.replica;
-    const body = Readable.from(this.#context.read(stored.replica), { objectMode: false });
-    const headers: Fields = [...freshened.headers, ['content-length', String(size)]];
-    const response = { ...fetched.response, status, headers, body, length: size, framed: true };
     return {
       kind: freshened.kind === 'replaced' ? 'replaced' : 'fetched',
-      fetched: { ...fetched, response },
+      fetched: withStoredBody(this.#context, stored.replica, fetched, freshened.headers),
     };
   }
 

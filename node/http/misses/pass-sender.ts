@@ -6,7 +6,7 @@ import { ABANDONED } from '../admission/quotas.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { freshen } from '../cache/freshen.ts';
+import { type Freshened, freshen, withStoredBody } from '../cache/freshen.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import { failureReply } from '../delivery/errors.ts';
@@ -124,10 +124,19 @@ export class PassSender {
       }
       if (own && validators.length > 0) {
         fills.revalidations.observe(own, fetched);
-        if (response.status === 304) return await this.#confirmed(pass, own, fetched);
+        if (response.status === 304) {
+          response.body.destroy();
+          const freshened = await freshen(this.#context, resolved, own, fetched);
+          if (freshened?.kind !== 'personal') return await this.#confirmed(pass, own, freshened);
+          fetched = withStoredBody(this.#context, own.replica, fetched, freshened.headers);
+          fetched.response.body.once(
+            'close',
+            () => void deps.index.drop(resolved.key16, own.replica.variant),
+          );
+        }
       }
       if (sent.stripped) {
-        const valid = await this.#validated(pass, sent.stripped, response);
+        const valid = await this.#validated(pass, sent.stripped, fetched.response);
         if (!valid) return undefined;
         fetched = { ...fetched, response: valid };
       }
@@ -160,11 +169,9 @@ export class PassSender {
   async #confirmed(
     { miss, sent, leave }: Pass,
     own: StoredResponse,
-    fetched: Fetched,
+    freshened: Freshened | undefined,
   ): Promise<Reply | undefined> {
     const { index, demand } = this.#context.deps;
-    fetched.response.body.destroy();
-    const freshened = await freshen(this.#context, sent.resolved, own, fetched);
     if (freshened?.kind !== 'stored') {
       await index.drop(own.replica.key16, own.replica.variant);
       miss.stale = undefined;

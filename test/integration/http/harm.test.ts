@@ -80,6 +80,21 @@ describe('Once', () => {
     expect(origin.seen).toHaveLength(3);
   });
 
+  it.each([4, 3_000_000])('does so too for the variant of an unknown header, with %i bytes', async (size) => {
+    const body = 'b'.repeat(size);
+    await begin(sends({ ...FRESH, etag: '"a"' }, body));
+    const request = async () => (await fetch(`${under.url}/a`, { headers: { 'x-app-version': '7' } })).text();
+    await request();
+    await stored(1);
+    under.demand.push(61_000);
+    origin.handler = ({ headers }, response) =>
+      void response
+        .writeHead(headers['if-none-match'] ? 304 : 200, { 'cache-control': 'private', etag: '"a"' })
+        .end(body);
+    expect((await request()) === body).toBe(true);
+    expect(origin.seen.map(({ headers }) => headers['if-none-match'])).toEqual([undefined, '"a"']);
+  });
+
   it('stops prefetching a pattern of URLs that cannot be stored', async () => {
     await begin(({ url }, response) => {
       if (url?.startsWith('/view')) response.writeHead(200, { 'cache-control': 'no-store' }).end();
