@@ -59,7 +59,8 @@ export function withStoredBody(
   const { status, size } = replica;
   const body = Readable.from(context.read(replica), { objectMode: false });
   const headers: Fields = [...updated, ['content-length', String(size)]];
-  return { ...fetched, response: { ...fetched.response, status, headers, body, length: size, framed: true } };
+  const whole = { status, sentStatus: fetched.response.status, headers, body, length: size, framed: true };
+  return { ...fetched, response: { ...fetched.response, ...whole } };
 }
 
 function differOnlyInTime(a: Fields, b: Fields): boolean {

@@ -332,7 +332,8 @@ export class Outcomes {
     const { response, isStorable = false } = outcome;
     const record = this.#fills.records.edit(exchange.resolved.key16);
     const { why, marker } = miss;
-    const source = { why, originStatus: response.status, detail: outcome.why, isStorable, marker };
+    const originStatus = response.sentStatus ?? response.status;
+    const source = { why, originStatus, detail: outcome.why, isStorable, marker };
     const size = rangeIn(response)?.size;
     const fits = size !== undefined && size <= this.#context.options.maxObjectBytes;
     if (outcome.why !== 'partial' && !isDistress(response.status)) this.#markers.end(exchange.resolved);

@@ -214,7 +214,7 @@ export class PassSender {
     const { markers } = this.#parts;
     const { exchange } = miss;
     const { request, resolved } = exchange;
-    const { status, length = 0 } = fetched.response;
+    const { status, sentStatus: originStatus = status, length = 0 } = fetched.response;
     // A file that is missing for everyone proves nothing about cookies, and any client could name three of those.
     if (miss.discarded === 'refused' && (status < 300 || status === 304)) markers.refused(resolved);
     const policy = this.#context.policyOfWhole(resolved, fetched.response);
@@ -228,7 +228,7 @@ export class PassSender {
       return this.#stored(pass, fetched, policy, cancel);
     const response = hasChanged ? fetched.response : this.#learn(pass, fetched, policy, detail);
     if (sent.isRestored && !miss.isBackground) request.restore();
-    const source = { why: miss.why, originStatus: status, detail: detail ?? 'partial', marker: miss.marker };
+    const source = { why: miss.why, originStatus, detail: detail ?? 'partial', marker: miss.marker };
     return passedReply(this.#context, exchange, response, source);
   }
 

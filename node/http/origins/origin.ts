@@ -47,6 +47,8 @@ export interface OriginRequest {
 
 export interface OriginResponse {
   readonly status: number;
+  /** The status that the origin sent, if a stored body has completed its 304. */
+  readonly sentStatus?: number | undefined;
   /** End-to-end fields, names in lower case. */
   readonly headers: Fields;
   /** Occupies a connection until it is read or destroyed. */

@@ -83,15 +83,17 @@ describe('Once', () => {
   it.each([4, 3_000_000])('does so too for the variant of an unknown header, with %i bytes', async (size) => {
     const body = 'b'.repeat(size);
     await begin(sends({ ...FRESH, etag: '"a"' }, body));
-    const request = async () => (await fetch(`${under.url}/a`, { headers: { 'x-app-version': '7' } })).text();
-    await request();
+    const request = () => fetch(`${under.url}/a`, { headers: { 'x-app-version': '7' } });
+    await (await request()).text();
     await stored(1);
     under.demand.push(61_000);
     origin.handler = ({ headers }, response) =>
       void response
         .writeHead(headers['if-none-match'] ? 304 : 200, { 'cache-control': 'private', etag: '"a"' })
         .end(body);
-    expect((await request()) === body).toBe(true);
+    const confirmed = await request();
+    expect((await confirmed.text()) === body).toBe(true);
+    expect(confirmed.headers.get('cache-status')).toContain('fwd-status=304');
     expect(origin.seen.map(({ headers }) => headers['if-none-match'])).toEqual([undefined, '"a"']);
   });
 
