@@ -13,7 +13,7 @@ const QUIET: HeapRoom = { percent: 30, youngBytes: 12 * MIB, isParallel: false }
 /**
  * With the room of a quiet PoP, one that is busy with misses spends a fifth of its time on collections. The growth also
  * counts the bodies in memory and the preallocated tables, which together are larger than the heap. So twice this room
- * would cost about 100 MiB, and save less than a tenth of the time.
+ * would cost about 50 MiB, and save less than a tenth of the time.
  */
 const BUSY: HeapRoom = { percent: 50, youngBytes: 24 * MIB, isParallel: true };
 /** A PoP is busy after two full collections within this time, or two of the young generation, real ms. */
