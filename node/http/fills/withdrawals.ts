@@ -1,5 +1,5 @@
 import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
-import type { Replica } from '../../../protocol/core/replica.ts';
+import { commonVariant, type Replica } from '../../../protocol/core/replica.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
@@ -21,8 +21,8 @@ const SOFT = {
  * Withdraws an expired response after the origin has sent one that cannot take its place. Otherwise a page that was
  * deleted or made private would still be served while it is revalidated, and would return whenever the origin fails.
  *
- * A particular response goes alone. With any other, this PoP drops all variants except `successor`, and a soft purge ends
- * their stale use at the other holders. Never rejects.
+ * This PoP drops all variants except `successor`, and a soft purge ends their stale use at the other holders. A particular
+ * response goes alone, but a refusal also applies to the common one, which its client would select next. Never rejects.
  */
 export async function withdrawExpired(
   context: EdgeContext,
@@ -39,8 +39,11 @@ export async function withdrawExpired(
   const { site, key, key16, variant } = stored.replica;
   const isAlone = stored.isParticular || isRefusal(stored.status);
   if (!isAlone && cluster) void written?.([{ site, key, key16, ...SOFT }]);
-  const variants = isAlone ? [variant] : (await index.load(key16)).map((replica) => replica.variant);
-  await Promise.all(
-    variants.filter((one) => one !== successor?.variant).map((one) => index.drop(key16, one)),
-  );
+  const held = (await index.load(key16)).filter((one) => one.variant !== successor?.variant);
+  const common =
+    stored.isParticular && isRefusal(status) && held.find((one) => one.variant === commonVariant(variant));
+  await Promise.all([
+    ...held.filter((one) => !isAlone || one.variant === variant).map((one) => index.drop(key16, one.variant)),
+    common && withdrawExpired(context, resolved, context.stored(common), response, successor),
+  ]);
 }

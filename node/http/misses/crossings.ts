@@ -176,7 +176,7 @@ export const isOwnResponse = (sent: PersonalRequest, stored: StoredResponse): bo
   personalOf(sent.lines, stored.names).length > 0 &&
   variantFor(sent.lines, stored) === stored.replica.variant;
 
-/** Whether the unstorable response to a pass withdraws an expired one: if a crossing could have replaced that. */
+/** Whether the unstorable response to a pass withdraws an expired one: if it is a refusal, or a crossing could have stored it. */
 export function withdraws(
   request: EdgeRequest,
   sent: PersonalRequest,
@@ -185,9 +185,8 @@ export function withdraws(
   why: NotStored,
 ): boolean {
   if (isWithheld(why) && status < 300) return false;
-  if (stored.isParticular || speaksForAll(request, sent)) return true;
-  // A member's own page proves nothing about that of guests. A refusal does, because a cookie takes no rights away.
-  return isRefusal(status) && !sent.hasAuthorization && sent.lines(FACTS.unknown).length === 0;
+  // A member's own page proves nothing about that of guests. But a refused client must not get the page in an outage.
+  return isRefusal(status) || stored.isParticular || speaksForAll(request, sent);
 }
 
 /** Whether a stored response is the one that a marker expects, if there is a marker. */

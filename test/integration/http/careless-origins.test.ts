@@ -27,7 +27,7 @@ describe.each([
   ['behind a login', sends(302, { location: '/login' }, 'second')],
   ['behind a paywall', sends(402, {}, 'second')],
   ['private', sends(200, { 'cache-control': 'private' }, 'second')],
-])('An expired page that is now %s', (_how, withdrawn) => {
+])('An expired page that is now %s', (how, withdrawn) => {
   it.each(['max-age=10', 'max-age=10, stale-while-revalidate=600'])(
     'does not return (%s)',
     async (control) => {
@@ -56,16 +56,32 @@ describe.each([
     await stored(0);
   });
 
-  it.each([
-    ['authorization', 'down'],
-    ['x-key', 'first'],
-  ])('for a client with %s leaves "%s" for outages', async (name, left) => {
+  // A client's private page proves nothing about the public one, unless it could have replaced that.
+  const afterOwn = how === 'private' ? 'first' : 'down';
+  it.each<[Headers, string]>([
+    [{ authorization: 'Bearer a' }, 'down'],
+    [{ authorization: 'Bearer a', cookie: 'a=1' }, afterOwn],
+    [{ 'x-key': 'a' }, afterOwn],
+  ])('for a client with %j leaves "%s" for outages', async (headers, left) => {
     await store(sends(200, { 'cache-control': 'max-age=10' }));
     origin.handler = withdrawn;
     under.demand.push(20_000);
-    expect(await text({ [name]: 'Bearer a' })).toBe('second');
+    expect(await text(headers)).toBe('second');
     origin.handler = sends(503, {}, 'down');
     expect(await text()).toBe(left);
+  });
+
+  it(`leaves "${afterOwn}" to a client that had a variant of its own`, async () => {
+    const own = { 'x-key': 'a' };
+    await store(sends(200, { 'cache-control': 'max-age=10' }, 'own'), own);
+    origin.handler = sends(200, { 'cache-control': 'max-age=10' });
+    await get('/a');
+    await stored(2);
+    origin.handler = withdrawn;
+    under.demand.push(20_000);
+    expect(await text(own)).toBe('second');
+    origin.handler = sends(503, {}, 'down');
+    expect(await text(own)).toBe(afterOwn);
   });
 });
 
@@ -85,7 +101,7 @@ describe('An expired file in slices', () => {
 });
 
 describe('An expired link', () => {
-  it.each(['token=a', 'md5=a&expires=1', 'hdntl=a', 'verify=1-a'])(
+  it.each(['token=a', 'md5=a&expires=1', 'hdntl=a', 'verify=1-a', 'st=a&e=1'])(
     'with %s fails with its origin',
     async (query) => {
       await begin(sends(200, { 'cache-control': 'max-age=10' }));

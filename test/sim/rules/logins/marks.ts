@@ -16,6 +16,9 @@ export interface Mark {
 export const NOBODY = 0;
 /** Distance between two stamps. It is prime, so that bytes from a wrong offset differ. */
 const STAMP_BYTES = 499;
+/** The parameter of a signed link that no cache knows. */
+export const UNKNOWN_TOKEN = 'st';
+
 const MARK = new RegExp(`${TOKEN_PREFIX}-([a-z]+)-(\\d+)-(\\w+)-`, 'g');
 
 export const markOf = (

@@ -1,7 +1,7 @@
 import type { ClientResponse } from '../../world/client.ts';
 import { EXCHANGE_ID } from '../history.ts';
 import { representationOf, STAFF_HOST } from './application.ts';
-import { bodyOf, markOf, marksIn } from './marks.ts';
+import { bodyOf, markOf, marksIn, UNKNOWN_TOKEN } from './marks.ts';
 import { type Extra, type Login, type Page, type Purge, type Step, tagOf, type Visit } from './plot.ts';
 import type { Exchange, Received, Recording, Request } from './record.ts';
 
@@ -68,7 +68,7 @@ async function send({ plot, exchanges }: Recording, caches: Caches, page: Page, 
   exchange.received = response && summaryOf(response);
 }
 
-function requestOf({ path }: Page, { person, method, headers }: Visit): Request {
+function requestOf({ path, rule }: Page, { person, method, headers }: Visit): Request {
   const has = (what: Login | Extra) => person.has.includes(what);
   const credential = (login: Login | Extra) => markOf('credential', person.id, login);
   const cookies = [
@@ -77,9 +77,11 @@ function requestOf({ path }: Page, { person, method, headers }: Visit): Request 
     has('tracker') && `ajs_user_id=${credential('tracker')}`,
     (has('cookie') || has('lapsed')) && `session=${credential(has('cookie') ? 'cookie' : 'lapsed')}`,
   ].filter(Boolean);
+  // A rule is the operator's word that the path has no other links.
+  const tokens = Object.keys(rule).length > 0 ? TOKENS : [...TOKENS, UNKNOWN_TOKEN];
   return {
     method,
-    target: has('link') ? `${path}?${TOKENS[person.id % TOKENS.length]}=${credential('link')}` : path,
+    target: has('link') ? `${path}?${tokens[person.id % tokens.length]}=${credential('link')}` : path,
     headers: {
       'user-agent': 'Firefox',
       accept: '*/*',

@@ -96,7 +96,7 @@ function coversError(one: Case, source: Arrival): boolean {
   );
 }
 
-/** Whether a PoP that had the response has passed a refusal or a private page on to a guest since its expiry. */
+/** Whether a PoP that had the response has passed on a refusal, or a private page to a guest, since its expiry. */
 function isWithdrawn({ others, arrivals, startedAt, page }: Case, sources: readonly Arrival[]): boolean {
   const isPlain = ({ visit }: Exchange) => visit.method === 'GET' && Object.keys(visit.headers).length === 0;
   const isWithdrawal = (later: Arrival) =>
@@ -104,7 +104,7 @@ function isWithdrawn({ others, arrivals, startedAt, page }: Case, sources: reado
   const readersOf = (arrival: Arrival) =>
     others.filter(
       (other) =>
-        isAnonymous(other.request) &&
+        (isAnonymous(other.request) || (arrival.whole.status !== 200 && !isSigned(other.request))) &&
         other.visit.method !== 'POST' &&
         other.received?.isWhole &&
         other.received.headers[ARRIVAL_ID] === String(arrival.id),

@@ -1,5 +1,5 @@
 /** No mark may reach another client or another PoP, unless the sharing table allows it. */
-import { type Mark, marksIn, NOBODY } from '../marks.ts';
+import { type Mark, marksIn, NOBODY, UNKNOWN_TOKEN } from '../marks.ts';
 import type { Arrival, Exchange, Recording } from '../record.ts';
 import type { Case, Violation } from './case.ts';
 import { isShareable, mayServe } from './sharing.ts';
@@ -37,6 +37,9 @@ export function* leaksToPops({ traces, exchanges, arrivals }: Recording): Iterab
     const sources = isLink
       ? arrivals.filter(({ request }) => request.target.includes(mark.text))
       : sourcesOf(mark, arrivals);
+    // Such a link looks like any other URL, which a parent may get.
+    if (isLink && exchanges.some(({ request }) => request.target.includes(`?${UNKNOWN_TOKEN}=${mark.text}`)))
+      continue;
     const isSecret = mark.kind === 'credential' && !isLink;
     const isShared = place !== 'log' && mark.kind !== 'cookie' && sources.some(isShareable);
     if (!isSecret && (isHome || isShared)) continue;
