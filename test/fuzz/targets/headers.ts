@@ -1,13 +1,18 @@
 import { validateHeaderValue } from 'node:http';
 import * as v from 'valibot';
+import { cookieNamesIn } from '../../../node/http/admission/lane.ts';
+import { LEAST_URGENT, readPriority } from '../../../node/http/http2/priorities.ts';
 import { unpackClientHeaders } from '../../../node/http/semantics/client-headers.ts';
+import { loopField, ownEntryPattern } from '../../../node/http/semantics/loops.ts';
 import { parseRanges, RANGES_MAX } from '../../../node/http/semantics/ranges.ts';
 import { SHOWN_URL_MAX, shownUrl } from '../../../protocol/admin/monitoring/shown-url.ts';
 import { type Rule, rulesSchema } from '../../../protocol/cluster/charter/rule.ts';
 import { withVariables } from '../../../protocol/cluster/charter/variables.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
 import { decode, encode } from '../../../protocol/core/wire/codec.ts';
 import { corsFields } from '../../../protocol/sites/cors.ts';
 import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
+import { originalHost, overflowName } from '../../../protocol/sites/overflow-names.ts';
 import { bytesOf, mustHold, type Target, textOf } from '../target.ts';
 
 const target = (name: string, seeds: string[], run: (text: string) => unknown): Target => ({
@@ -90,6 +95,26 @@ export const headerTargets: readonly Target[] = [
       mustHold(areApart && ranges.length <= RANGES_MAX, 'ranges overlap, or exceed a limit');
     },
   ),
+  target('priority', ['u=1, i', 'i=?0, u=7;a, b=(1 "c")'], (text) => {
+    const { urgency } = readPriority(text);
+    mustHold(
+      Number.isInteger(urgency) && urgency >= 0 && urgency <= LEAST_URGENT,
+      'the urgency is out of range',
+    );
+  }),
+  target('cdn-loop', ['other; a="b", presage; pop=nyc1', '1.1 nyc1, HTTP/2 proxy'], (text) => {
+    const own = ownEntryPattern('1.1 fra1');
+    mustHold(text.includes('fra1') || !own.test(text), 'another PoP counts as a loop');
+    mustHold(own.test(`${text}, ${loopField('1.1 fra1')[1]}`), 'a loop is hidden');
+  }),
+  target('cookie-names', ['_ga=1; a="b;c"; d'], (text) =>
+    mustHold(cookieNamesIn(`${text}; session=1`).includes('session'), 'a session is hidden'),
+  ),
+  target('overflow-host', [`${overflowName('pop' as PopId, 'a.example', 'cdn.example')}:8443`], (text) => {
+    const host = originalHost(text, [{ zone: 'cdn.example', hosts: ['a.example'] }]);
+    mustHold(host === undefined || /^a\.example(?::\d+)?$/.test(host), 'it stands for a foreign host');
+    return host;
+  }),
   target('shown-url', ['h/a;b=c/9f86d081884c7d659a2feaa0%2F?page=2&d'], (text) => {
     const shown = shownUrl(`${text}?&token=sesame`);
     mustHold(shown.length <= SHOWN_URL_MAX && !shown.includes('sesame'), 'it shows too much');

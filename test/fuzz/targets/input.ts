@@ -3,9 +3,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
+import { zstdCompressSync } from 'node:zlib';
 import { createDispatcher } from '../../../node/admin/rpc/dispatch.ts';
 import { loadConfig } from '../../../node/config/config.ts';
 import { LogDemand } from '../../../node/http/demand.ts';
+import { decompressed } from '../../../node/ingest/logs/archives.ts';
 import { parseCombined } from '../../../node/ingest/logs/formats/combined.ts';
 import type { LogEntry } from '../../../node/ingest/logs/formats/entry.ts';
 import { parseJsonLine } from '../../../node/ingest/logs/formats/json-lines.ts';
@@ -163,6 +165,19 @@ export const inputTargets: readonly Target[] = [
     seeds: [bytesOf(`${COMBINED}\r\n${JSON_LINE}\n\n`)],
     maxBytes: 16 * 1024,
     run: pieces,
+  },
+  {
+    name: 'log-frames',
+    shape: 'bytes',
+    share: 0.02,
+    seeds: [bytesOf(COMBINED), zstdCompressSync(JSON_LINE)],
+    // Incompressible input stays as it is in its frame, so it can imitate the start of another one.
+    async run(input) {
+      const frames = Buffer.concat([zstdCompressSync(input), zstdCompressSync(input)]);
+      const cut = (input[0] ?? 0) % frames.length;
+      const read = await buffer(decompressed(Readable.from([frames.subarray(0, cut), frames.subarray(cut)])));
+      mustHold(read.equals(Buffer.concat([input, input])), 'a part of the log is lost');
+    },
   },
   {
     name: 'rpc',
