@@ -112,8 +112,6 @@ export class EdgeRequest {
   resolved: Resolved | undefined;
   /** Set if a rule limits the rate of the request. */
   rate: RateTicket | undefined;
-  /** Whether a fill has offered the origin more codings than this client accepts; see `semantics/offered-codings.ts`. */
-  isWidened = false;
   /** Set if the client must get the bytes that the origin sends for its own Accept-Encoding. */
   keepsOffer = false;
   readonly #harmless: Harmless;

@@ -2,7 +2,6 @@ import type { EdgeRequest, ResolvedRequest } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
-import { decodersOf } from '../formats/text.ts';
 import { bodiless } from '../messages/messages.ts';
 import type { Form } from '../semantics/codings.ts';
 import { CODINGS, codedFields, isCompressible } from '../semantics/codings.ts';
@@ -31,13 +30,12 @@ export function formOf(requested: ResolvedRequest, response: StoredResponse | Re
   return isPersonal ? 'identity' : coding;
 }
 
-/** Whether a response has a coding only because a fill has offered it; see `semantics/offered-codings.ts`. */
+/** Whether a response has a coding only because another request has offered it; see `semantics/offered-codings.ts`. */
 function mustDecode(request: EdgeRequest, coding: string, response: StoredResponse | Reply): boolean {
   if (!request.takesDecoded) return false;
   if ('replica' in response) return isOffered(coding, response.offer);
   const { source, body } = response;
   if (source.stored) return isOffered(coding, source.stored.offer);
-  if (request.isWidened) return decodersOf(coding) !== undefined;
   return isOffered(coding, COMMON_ENCODINGS) && !body.isPassed && !source.isForOnePerson;
 }
 
@@ -65,7 +63,7 @@ export function inClientForm(reply: Reply, requested: ResolvedRequest, encodings
   if (bodiless(status)) return own === 'identity' ? reply : { ...reply, fields: codedFields(fields, form) };
   const { request } = requested;
   const keepOffer = () => {
-    [request.isWidened, request.keepsOffer] = [false, true];
+    request.keepsOffer = true;
   };
   const original = { body: reply.body, coding: own, stored: source.stored, keepOffer };
   const body = form === own ? undefined : encodings.bodyOf(original, form);

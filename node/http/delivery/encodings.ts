@@ -189,14 +189,14 @@ export class Encodings {
 }
 
 /**
- * Yields a body without its coding. One that can be read twice is tried first, because browsers forgive more than zlib, such
+ * Yields a body without its coding. It is tried first, because browsers forgive more than zlib, such
  * as bytes after the end. If it is no text of a suitable size, this throws `CONTENT_UNCACHEABLE` before the first byte.
  */
 async function* decoded({ body, coding, keepOffer }: Original): AsyncGenerator<Uint8Array> {
   const pieces = () => decodedPieces(bytesOf(body.read()), coding);
   try {
     let size = 0;
-    for await (const { length } of body.isPassed ? [] : pieces()) {
+    for await (const { length } of pieces()) {
       size += length;
       if (size > TEXT_SIZES.most) throw new PresageError('ORIGIN_PROTOCOL');
     }

@@ -106,11 +106,17 @@ export function keyed(
   const hasCodedVariant =
     (response.status < 300 || (response.status === 304 && firstOf(response.headers, 'vary') !== undefined)) &&
     index.get(resolved.key16).some((held) => offerOf(held.variant) && codingOf(held.headers) !== 'identity');
+  // Browsers need no variant of their own if the PoP compresses, or if one response already serves all offers.
+  const mayGetCodedVariant =
+    response.status === 200 &&
+    !resolved.effectiveRules.settings.compress &&
+    lacksOffer(resolved.key, headers, response.headers, response.length) &&
+    !index.get(resolved.key16).some((held) => held.status === 200 && offerOf(held.variant) === undefined);
   const varied = withImpliedVary(
     withRuledVary(response, resolved.effectiveRules.settings.key),
     headers,
     stored?.headers,
-    hasCodedVariant || (response.status === 200 && lacksOffer(headers, response.headers, response.length)),
+    hasCodedVariant || mayGetCodedVariant,
   );
   return varied === response.headers ? response : { ...response, headers: varied };
 }

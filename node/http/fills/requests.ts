@@ -14,7 +14,6 @@ import { hasUnkeyedCookies } from '../semantics/cache-policy.ts';
 import { PRODUCT, packHeaders, unpackHeaders } from '../semantics/client-headers.ts';
 import { endToEnd, type Fields, linesOf, withoutFields } from '../semantics/fields.ts';
 import { LOOP_FIELD, loopField } from '../semantics/loops.ts';
-import { withOffer } from '../semantics/offered-codings.ts';
 import { ADDRESS_FIELD, CREDENTIALS, isDropped, NARROWING } from '../semantics/request-fields.ts';
 import { crossOriginOf, FACTS, nameOf, unkeyedNames } from '../semantics/variants.ts';
 import { COMMON_ENCODINGS, type RequestLines, SCHEME_FIELD } from '../semantics/vary.ts';
@@ -78,16 +77,6 @@ export function sharedRequest(context: EdgeContext, exchange: Exchange, stripped
     isBackground: child?.isBackground ?? false,
     isForChild: child !== undefined,
     uncollapsed: false,
-  };
-}
-
-/** Lets a client's request offer the codings of a browser; see `semantics/offered-codings.ts`. */
-export function widened({ request }: Exchange, sent: SharedRequest): SharedRequest {
-  request.isWidened = true;
-  return {
-    ...sent,
-    lines: withOffer(sent.lines, COMMON_ENCODINGS),
-    headers: [...withoutFields(sent.headers, 'accept-encoding'), ['accept-encoding', COMMON_ENCODINGS]],
   };
 }
 

@@ -18,7 +18,7 @@ import { failureReply } from '../delivery/errors.ts';
 import type { FillRequest, SharedRequest } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
-import { detached, resolvedKey, sharedRequest, widened, withoutUnkeyed } from '../fills/requests.ts';
+import { detached, resolvedKey, sharedRequest, withoutUnkeyed } from '../fills/requests.ts';
 import type { SliceMisses } from '../fills/slices/slices.ts';
 import { MEASURED_MAX } from '../fills/stripped-responses.ts';
 import { isPassed, isUnlocked } from '../fills/url-records.ts';
@@ -30,7 +30,6 @@ import type { AffectedFills } from '../proxy/proxy.ts';
 import { forwardRead } from '../proxy/reads.ts';
 import { isEventStream } from '../semantics/media-types.ts';
 import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
-import { namesStaticText } from '../semantics/offered-codings.ts';
 import { outlives } from '../semantics/removals.ts';
 import { ifRangeMatches, preferredValidator } from '../semantics/validators.ts';
 import { FACTS, unknownPartOf } from '../semantics/variants.ts';
@@ -306,11 +305,7 @@ export class Misses implements SliceMisses, AffectedFills {
     }
     const plan = this.#plan(miss, sent);
     if (plan === 'proxy') return this.#forward(exchange, why, undefined);
-    const wanted = this.#fillFor(
-      miss,
-      this.#mayWiden(exchange, sent, plan) ? widened(exchange, sent) : sent,
-      plan,
-    );
+    const wanted = this.#fillFor(miss, sent, plan);
     const delay =
       miss.isDelayed || (plan.collapses && this.#fills.find(wanted)) ? undefined : permit.beforeFetch();
     if (delay) return delay.then(() => this.#afterDelay(exchange));
@@ -385,18 +380,6 @@ export class Misses implements SliceMisses, AffectedFills {
       records.get(resolved.key16),
       this.#context.deps.clock.monotonic(),
     );
-  }
-
-  /** Whether a fill for a client without codings may offer those of a browser, because it will probably store text. */
-  #mayWiden({ request, resolved }: Exchange, { stripped }: SharedRequest, plan: MissPlan): boolean {
-    // A marker describes the response to the client's own offer.
-    if (!request.takesDecoded || plan.isNarrowed || stripped?.expected) return false;
-    const { cacheability } = this.#fills;
-    if (cacheability.whyUncacheable(resolved.key16)) return false;
-    const held = this.#context.deps.index.get(resolved.key16).map((one) => this.#context.stored(one));
-    if (!held.every((stored) => stored.isTransformable)) return false;
-    if (held.some((stored) => stored.isReusable && stored.status === 200)) return true;
-    return namesStaticText(resolved.key) && !cacheability.isFutile(resolved);
   }
 
   #fillFor({ exchange, stale }: Miss, sent: SharedRequest, plan: MissPlan): FillRequest {

@@ -227,12 +227,6 @@ export class Outcomes {
     const { deps, pop } = this.#context;
     const { request } = exchange;
     const lines = widenedFor(codedResponseOf(streaming), request.lines);
-    const isUnfit = request.isWidened && lines === request.lines && offerOf(streaming.variant);
-    // A widened request is repeated as it came if its response must not be decoded, and is not for it alone.
-    if (isUnfit && (!leader || streaming.isReusable)) {
-      [request.isWidened, request.keepsOffer] = [false, true];
-      return undefined;
-    }
     if (!leader && !this.#mayShare(miss, joined, streaming, lines)) return undefined;
     // The client leaves before the body, for which the fill was started.
     if (request.method === 'HEAD') fill.waiters.retain();

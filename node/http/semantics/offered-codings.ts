@@ -5,19 +5,17 @@ import { FACTS } from './variants.ts';
 import type { RequestLines } from './vary.ts';
 import { canonicalEncodings } from './vary.ts';
 
-// One stored text serves every Accept-Encoding. Otherwise, the first client would decide: nginx states no Vary by
-// default, so after one request by a monitor without that header, all browsers would get the page uncompressed.
+// A client's request offers the origin no coding that this client does not accept. Its response may be unstorable, and so
+// cannot be fetched again if an encoder has spoiled it, or holds back the events of a stream.
 //
-// curl misses /index.html. Its fill *offers* the origin the codings of a browser, and stores the gzip that comes back.
-// Browsers get those bytes, and so does a client that accepts only gzip. For curl, they are decoded
-// (`delivery/compression.ts`).
+// A browser misses /index.html, and its fill stores the gzip that comes back. A client that accepts only gzip gets those
+// bytes too. For curl, they are decoded (`delivery/compression.ts`).
 //
 // - A response serves a narrower offer than its own, but never a wider one, for which the origin may have a smaller body.
 // - Only pages and their parts are decoded. Downloads, ranges and calls of an API need the origin's bytes, length and
 //   strong validator, so their requests keep their own offer (`EdgeRequest.takesDecoded`).
-// - A response that cannot be stored is never fetched again, so a wider offer must not spoil it. An encoder may hold back
-//   the events of /feed, and /download may label its archive as gzip. So a first fill is widened only for the name of a
-//   static text. Any other page that comes uncompressed from nginx gets a Vary, so the first browser fetches its own.
+// - nginx states no Vary by default, so after one request by curl, all browsers would get the page uncompressed. Such a
+//   response therefore gets a Vary, and the first browser fetches its own (`lacksOffer`).
 
 const STATIC_TEXT =
   /^[^?]*\/[^?]*\.(?:html?|css|[cm]?js|map|webmanifest|svg|xml|rss|atom|ico|[ot]tf)(?:\?|$)/i;
@@ -26,22 +24,23 @@ const OFFER = /(?:^|\n)accept-encoding\n=(.*)\n/;
 
 /** Whether a key names a page, or a part of one that origins compress. */
 export const namesText = (key: string): boolean =>
-  !namesFile(key) || namesStaticText(key) || DATA_FILE.test(key);
+  !namesFile(key) || STATIC_TEXT.test(key) || DATA_FILE.test(key);
 
-/** Whether a key names a text that is neither a stream nor a download. */
-export const namesStaticText = (key: string): boolean => STATIC_TEXT.test(key);
-
-/** Whether the origin might have compressed a page, had the `request` offered a coding. Other servers then state Vary. */
-export const lacksOffer = (request: Fields, response: Fields, size: number | undefined): boolean =>
+/** Whether the origin might have compressed a page or a part of one, had the `request` offered a coding. */
+export const lacksOffer = (
+  key: string,
+  request: Fields,
+  response: Fields,
+  size: number | undefined,
+): boolean =>
   canonicalEncodings(linesOf(request, 'accept-encoding')) === '' &&
-  /^text\/html\b/i.test(firstOf(response, 'content-type') ?? '') &&
-  /nginx|openresty|tengine|iis/i.test(firstOf(response, 'server') ?? '') &&
+  (STATIC_TEXT.test(key) || /^text\/html\b/i.test(firstOf(response, 'content-type') ?? '')) &&
   isCompressible(response, size);
 
 /** Returns the canonical Accept-Encoding with which a variant was fetched, if it varies by that header. */
 export const offerOf = (variant: string): string | undefined => OFFER.exec(variant)?.[1];
 
-export const withOffer =
+const withOffer =
   (lines: RequestLines, offer: string): RequestLines =>
   (name) =>
     name === 'accept-encoding' ? [offer] : lines(name);
@@ -61,8 +60,6 @@ export function widenedFor(response: CodedResponse, lines: RequestLines): Reques
   if (offer === undefined) return lines;
   const own = canonicalEncodings(lines('accept-encoding'));
   if (own === offer) return lines;
-  // A widened fill still finds the variant for its client's own offer.
-  if (offer === '') return lines(FACTS.takesDecoded).length > 0 ? withOffer(lines, offer) : lines;
   if (!offer.includes(own)) return lines;
   // A redirect may lead to a compressed file.
   if (status >= 300 && status < 400) return lines;

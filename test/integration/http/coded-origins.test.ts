@@ -69,7 +69,7 @@ describe('An origin that compresses', () => {
   it.each([0, 1])('sends a page once for all codings, with %i threads', async (threads) => {
     const { get, offers } = await start({}, { threads });
     const plain = { coding: undefined, isWhole: true, etag: 'W/"a"' };
-    expect(await Promise.all([get(), get(), get(BROWSER)])).toMatchObject([plain, plain, { coding: 'gzip' }]);
+    expect(await get(BROWSER)).toMatchObject({ coding: 'gzip' });
     for (let round = 0; round < 4; round++) {
       for (const accepted of ['identity', '*', 'gzip;q=0', 'zstd', 'deflate'])
         expect(await get({ 'accept-encoding': accepted })).toMatchObject(plain);
@@ -117,22 +117,36 @@ describe('An origin that compresses', () => {
     ['a response that is no text', {}, '/a.html', { 'content-type': 'application/x-tar' }],
   ])('sends its own bytes and strong validator for %s', async (_, headers, path, fields) => {
     const { get } = await start({ fields });
+    if (!headers.cookie) await get(BROWSER, path);
     for (let round = 0; round < 2; round++)
       expect(await get(headers, path)).toMatchObject({ coding: undefined, isWhole: true, etag: '"a"' });
   });
 
-  it('is asked once for a private page, and from then on as its client asks', async () => {
+  it('is asked for a private page as its client asks', async () => {
     const { get, offers } = await start({ fields: { 'cache-control': 'private' } }, COMPRESS);
     for (let round = 0; round < 2; round++)
       expect(await get()).toMatchObject({ coding: undefined, isWhole: true });
     expect(await get({ ...BROWSER, cookie: 'session=1' })).toMatchObject({ coding: 'gzip', isWhole: true });
-    expect(offers()).toEqual(['br, gzip', undefined, 'br, gzip']);
+    expect(offers()).toEqual([undefined, undefined, 'br, gzip']);
   });
 
-  it('gets no wider offer for a URL that may be a stream, and still sends browsers its compressed page', async () => {
-    const { get, offers } = await start({ fields: { server: 'nginx' } });
+  it('gets the offer of the client for a stored page that has become private', async () => {
+    const fields = { 'cache-control': 'max-age=100' };
+    const { get, under, offers } = await start({ fields });
+    await get(BROWSER);
+    under.demand.push(200_000);
+    fields['cache-control'] = 'private';
+    expect(await get()).toMatchObject({ coding: undefined, isWhole: true });
+    expect(offers().slice(1)).not.toContain('br, gzip');
+  });
+
+  it.each([
+    ['/feed', 'text/html'],
+    ['/app.js', 'text/javascript'],
+  ])('sends browsers %s compressed, although curl came first', async (path, type) => {
+    const { get, offers } = await start({ fields: { 'content-type': type } });
     for (const headers of [{}, BROWSER, {}, BROWSER])
-      expect(await get(headers, '/feed')).toMatchObject({
+      expect(await get(headers, path)).toMatchObject({
         coding: headers === BROWSER ? 'gzip' : undefined,
         isWhole: true,
       });
@@ -167,12 +181,13 @@ describe('An origin that compresses', () => {
     ],
     ['is cut', 'gzip', () => gzipSync(PAGE).subarray(0, -100)],
     ['goes on after its end', 'gzip', () => Buffer.concat([gzipSync(PAGE), Buffer.from('<!-- 0.1 s -->')])],
-  ])('is asked for its own bytes, or cut, if the compressed body %s', async (_, coding, make) => {
+  ])('is asked for its own bytes if the compressed body %s', async (_, coding, make) => {
     const coded = make();
-    const { get } = await start({ coding, coded });
+    const { get, under } = await start({ coding, coded });
+    await (await request(`${under.url}/index.html`, { headers: BROWSER })).body.dump();
     for (let round = 0; round < 2; round++) expect(await get()).toMatchObject({ isWhole: true, etag: '"a"' });
     const own = await start({ coding, coded, fields: { 'cache-control': 'private' } });
-    await expect(own.get()).rejects.toThrow();
+    expect(await own.get()).toMatchObject({ coding: undefined, isWhole: true });
   });
 
   it('gets Via only from a rule, or with a request that is passed on', async () => {

@@ -9,7 +9,7 @@ import {
 } from '../history.ts';
 import { PLAIN_HOST } from '../settings.ts';
 import { type Evidence, type Finding, isMarked, type Rule, TRAVEL_MS } from './evidence.ts';
-import { accepts, hasCredential, isPlain, isSafe, varyOf } from './http.ts';
+import { hasCredential, isPlain, isSafe, varyOf } from './http.ts';
 import { wastedRequests } from './waste.ts';
 
 /** Number of useless responses for a pattern of URLs after which a PoP must have stopped prefetching it. */
@@ -55,7 +55,7 @@ export function* repeatedRequests(
       repeats.every(({ request }) => 'range' in request.headers || 'range' in first.request.headers);
     const isPurged = mayMeetPurge(exchange, evidence) || mayMeetWithdrawal(exchange, evidence);
     const [second] = repeats.length === 1 && resets.length <= 1 ? repeats : [];
-    if (second && (isOtherWay(first, second) || (isNarrowed(first, second) && isStorable(first)))) continue;
+    if (second && isOtherWay(first, second)) continue;
     if (!isInParts && !(isPurged && isStorable(first)))
       yield { what: 'the request of a client reached the origin more than once', exchange };
   }
@@ -71,12 +71,6 @@ const isOtherWay = (first: Arrival, second: Arrival): boolean =>
   first.shield === undefined &&
   (first.response?.status ?? 0) >= 500 &&
   second.shield !== undefined;
-
-/** Only text is decoded for a client. A response without a type is requested again, without the further codings. */
-function isNarrowed({ response }: Arrival, { request }: Arrival): boolean {
-  const coding = response?.headers['content-encoding'];
-  return coding !== undefined && !response?.headers['content-type'] && !accepts(request, coding);
-}
 
 /** A PoP purges an expired response whose successor cannot be stored. That also ends the fetches of other PoPs. */
 const mayMeetWithdrawal = (

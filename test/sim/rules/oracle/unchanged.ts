@@ -42,7 +42,7 @@ function whyCookiesWereDue(
 
 function changedPart(
   exchange: Exchange,
-  { request: arrived, sentAt }: Arrival,
+  { request: arrived }: Arrival,
   evidence: Evidence,
 ): string | undefined {
   const sent = exchange.request;
@@ -60,16 +60,8 @@ function changedPart(
     (name) => !free.includes(name) && arrived.headers[name] !== sent.headers[name],
   );
   if (header) return header;
-  // So are further codings offered. The client must then get the response decoded. An error does not end that hope.
-  const isUnstorable = lessons.some((one) => (one.received?.status ?? 0) < 500);
-  // An encoder may hold back the events of a stream, so the hope needs a reason: the name of a file, or a storable response.
-  const hasReason =
-    /^[^?]*\.\w+(?:\?|$)/.test(sent.target) ||
-    evidence
-      .arrivalsFor(exchange.resource)
-      .some((one) => one.answeredAt <= sentAt && evidence.isStorable(one));
   const isWidened = ['gzip', 'br'].some((coding) => accepts(arrived, coding) && !accepts(sent, coding));
-  if (isWidened && (isUnstorable || !hasReason)) return 'accept-encoding';
+  if (isWidened) return 'accept-encoding';
   const address = arrived.headers['x-forwarded-for'];
   return address !== exchange.address ? 'address' : undefined;
 }
