@@ -37,7 +37,7 @@ export function endOf(
 }
 
 /** An encoder for low latency sends a segment while it writes it. Under the preset `hls`, a number tells a `.ts` from a channel. */
-const isSegment = ({ path, site }: Resolved): boolean =>
+export const isSegment = ({ path, site }: Resolved): boolean =>
   /\.(?:m4s|m4f|fmp4|cmf[vat])$/.test(withoutQuery(path)) ||
   (site.preset?.name === 'hls' && /\d/.test(withoutQuery(path).replace(/\.\w+$/, '')));
 

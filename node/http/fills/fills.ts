@@ -39,6 +39,7 @@ import { Manifests } from './manifests.ts';
 import { ticketFor } from './origin-fetch.ts';
 import { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
+import { mayReadAlong } from './reading-along.ts';
 import { RemovedFiles } from './removed-files.ts';
 import { Revalidations } from './revalidations.ts';
 import { headFields, Slicer } from './slices/slicer.ts';
@@ -166,6 +167,11 @@ export class Fills {
     const isUsable =
       first.result?.kind === 'streaming' ? first.result.isReusable : first.result?.kind === 'stored';
     if (first === own || !isUsable) return { fill: own, leader: true };
+    // A client gives up its own request only for a body that it can read now.
+    if (first.result?.kind === 'streaming' && !mayReadAlong(request.resolved, first.result)) {
+      const hasArrived = await Promise.race([first.result.body.arrived(), own.outcome.then(() => false)]);
+      if (!hasArrived) return { fill: own, leader: true };
+    }
     void own.outcome.then((outcome) => outcome.kind === 'uncacheable' && outcome.response.body.destroy());
     return this.move(requester, own, first);
   }

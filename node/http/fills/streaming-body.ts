@@ -3,7 +3,6 @@ import type { BlobHash } from '../../../protocol/core/ids.ts';
 import type { Blobs, Follower } from '../../../protocol/core/ports/blobs.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Extent, Piece } from '../../../protocol/core/ports/extents.ts';
-import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { recycle } from '../messages/piece-pool.ts';
 import { Silence } from '../messages/silence.ts';
 import { STALLED } from '../origins/body-reader.ts';
@@ -232,6 +231,7 @@ export class StreamingBody implements Follower {
           yield piece;
           this.#drained();
         } else if (this.#state === 'open' || reader.at < this.#end) {
+          if (hasChoice && this.isStalled) throw STALLED;
           if (hasChoice) this.#watchForStall();
           await new Promise<void>((resolve) => this.#waiting.push(resolve));
         } else {
@@ -246,17 +246,17 @@ export class StreamingBody implements Follower {
     }
   }
 
-  /** Like `read` with a choice, but yields nothing until the body has ended, or has kept arriving for `ms`. */
-  async *readAfterEnd(ms: number, start?: number, end?: number): AsyncGenerator<Piece> {
+  /** Waits for the last byte. Returns false as soon as the source fails or stalls, or the start of the body is lost. */
+  async arrived(): Promise<boolean> {
     this.hurry();
-    await atMost(this.#clock, ms, this.#stored.promise);
-    // The wait for one more byte throws if the source has failed or stalls.
-    for await (const _ of this.read(this.#end, this.#end + 1, true));
-    yield* this.read(start, end, true);
+    while (this.#state === 'open' && this.joinable && !this.isStalled) {
+      this.#watchForStall();
+      await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    }
+    return this.#state === 'done';
   }
 
   #watchForStall(): void {
-    if (this.isStalled) throw STALLED;
     if (!Number.isFinite(this.stallMs) || this.#state !== 'open') return;
     this.#cancelWatch ??= this.#clock.after(Math.ceil(this.stallMs - this.silence.ms) + 1, () => {
       this.#cancelWatch = undefined;

@@ -14,9 +14,11 @@ import type { Forwarded, Source } from '../cache/source.ts';
 import { ageOf, type StoredResponse } from '../cache/stored-response.ts';
 import { failureReply, isOfCache } from '../delivery/errors.ts';
 import { DOUBT_MS } from '../fills/endless.ts';
-import type { FillOutcome, FillRequest, Streaming } from '../fills/fill.ts';
+import type { Fill, FillOutcome, FillRequest, Streaming } from '../fills/fill.ts';
 import { extentOf } from '../fills/fill-request.ts';
 import type { Fills, Joined } from '../fills/fills.ts';
+import { Lock } from '../fills/lock.ts';
+import { mayReadAlong } from '../fills/reading-along.ts';
 import { WINDOW_BYTES } from '../fills/streaming-body.ts';
 import { formatOf } from '../formats/formats.ts';
 import { discard } from '../origins/bodies.ts';
@@ -24,12 +26,12 @@ import type { OriginResponse } from '../origins/origin.ts';
 import { passedReply } from '../proxy/pass.ts';
 import { forwardRead, passRange } from '../proxy/reads.ts';
 import { isTransformable } from '../semantics/codings.ts';
-import { codingOf, firstOf } from '../semantics/fields.ts';
+import { codingOf } from '../semantics/fields.ts';
 import type { CodedResponse } from '../semantics/offered-codings.ts';
 import { offerOf, widenedFor } from '../semantics/offered-codings.ts';
 import { parseRanges, rangeIn } from '../semantics/ranges.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
-import { evaluate, hasValidator, revalidationFields } from '../semantics/validators.ts';
+import { evaluate, revalidationFields } from '../semantics/validators.ts';
 import { mayServeCommon, variantFor } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import { variantOf } from '../semantics/vary.ts';
@@ -41,7 +43,8 @@ import type { MarkerKeeper } from './markers.ts';
 // - `stored`: a replica from a peer, or a revalidated one. The request must select its variant. If the response has no
 //   lifetime, a 304 holds only for the leader, which is the request that has started the fill.
 // - `streaming`: a storable response is arriving. The leader gets the origin's headers. Other requests get the stored
-//   headers, and only if the variant matches and the response is still fresh.
+//   headers, and only if the variant matches and the response is still fresh. They may have to wait for the end of
+//   the body (`fills/reading-along.ts`).
 // - `uncacheable`: only the leader may get the response. The others all send their own at once.
 // - `discarded`: no client gets the response, and stripped requests follow with their cookies (`markers.ts`).
 // - `failed`: each request gets a stale response if it may. Otherwise only the leader gets the error.
@@ -56,6 +59,9 @@ export const OBTAINED = {
   verified: { kind: 'revalidated', detail: 'digest' },
   removed: { kind: 'revalidated', detail: 'removed' },
 } as const satisfies Record<string, Source>;
+
+/** Holds the requests that wait for the end of a body. The first fill that has a whole one releases it. */
+type BodyLock = Lock<Fill | 'broken'>;
 
 /** A request that needs a fetch or a revalidation, and what its attempts have shown. */
 export interface Miss {
@@ -78,6 +84,8 @@ export interface Miss {
   uncollapsed: boolean;
   /** End of the one interval for which a personal request waits, monotonic ms. */
   waitsUntil?: number;
+  /** The lock of a slow body that has let this request go. Its own response may release the others. */
+  bodyLock?: BodyLock;
   /** Set once the response to the request without cookies has been discarded. */
   discarded?: Discarded;
   marker?: Source['marker'];
@@ -102,6 +110,7 @@ export class Outcomes {
   readonly #cache: Cache;
   readonly #fills: Fills;
   readonly #markers: MarkerKeeper;
+  readonly #bodyLocks = new WeakMap<Fill, BodyLock>();
 
   constructor(context: EdgeContext, cache: Cache, fills: Fills, markers: MarkerKeeper) {
     this.#markers = markers;
@@ -128,7 +137,7 @@ export class Outcomes {
     const { fill, leader } = found ?? joined;
     const outcome = found && (fill.result ?? (await fill.outcome));
     // A client that joins an endless stream would start in its past.
-    const mayBeEndless = late && !leader && outcome?.kind === 'streaming' && outcome.end === 'doubtful';
+    const mayBeEndless = !leader && outcome?.kind === 'streaming' && outcome.end === 'doubtful';
     const isEndless =
       mayBeEndless &&
       !this.#fills.records.get(key16).wasReusable &&
@@ -235,11 +244,14 @@ export class Outcomes {
       const ahead = await forwardRead(this.#context, exchange, { why, detail: 'range-ahead' });
       return withEnded(ahead, (sent) => retainAfterRange(miss, joined, sent));
     }
+    const { bodyLock } = miss;
+    if (leader && bodyLock) void streaming.stored.then((replica) => replica && bodyLock.release(fill));
+    if (!leader && !whole && !mayReadAlong(wanted.resolved, streaming)) {
+      const first = await this.#awaitBody(miss, fill, streaming);
+      if (first !== fill)
+        return first && this.replyOf(miss, wanted, this.#fills.move(wanted.requester, fill, first));
+    }
     const { status, headers, body, length, file, isReusable, rule, isFromPeer, receivedAt } = streaming;
-    const follow = (start?: number, end?: number) =>
-      isRendered(streaming)
-        ? body.readAfterEnd(this.#context.options.collapseTimeoutMs, start, end)
-        : body.read(start, end, true);
     return {
       status,
       fields: leader ? streaming.received : headers,
@@ -247,7 +259,7 @@ export class Outcomes {
         size: length,
         whole: file ? undefined : body.whole(length),
         read: (start, end) => body.read(start, end),
-        follow: leader ? undefined : follow,
+        follow: leader ? undefined : (start, end) => body.read(start, end, true),
         trailers: () => body.trailers,
       },
       source: whole
@@ -315,6 +327,32 @@ export class Outcomes {
     if (!late || reuseOf({ stored: streaming, validity: 'valid' }, request, now) === 'fresh') return true;
     miss.uncollapsed = true;
     return false;
+  }
+
+  /** Waits for a whole body as the lock allows. Returns its fill, or `undefined` if the request needs another attempt. */
+  async #awaitBody(miss: Miss, fill: Fill, { body }: Streaming): Promise<Fill | undefined> {
+    const { request, permit } = miss.exchange;
+    const {
+      deps: { clock },
+      options: { collapseTimeoutMs },
+    } = this.#context;
+    const lock: BodyLock = this.#bodyLocks.get(fill) ?? new Lock(clock, collapseTimeoutMs);
+    if (!this.#bodyLocks.has(fill))
+      void body.arrived().then((isWhole) => lock.release(isWhole ? fill : 'broken'));
+    this.#bodyLocks.set(fill, lock);
+    const isPersonal = request.lane === 'personal';
+    const turn = lock.join({ isCacheable: !isPersonal, signal: permit.signal });
+    const leftMs =
+      isPersonal && miss.waitsUntil ? Math.max(0, miss.waitsUntil - clock.monotonic()) : undefined;
+    const first = await (leftMs === undefined ? turn : atMost(clock, leftMs, turn));
+    permit.signal.throwIfAborted();
+    if (!first) {
+      miss.uncollapsed = true;
+      // A parent would let the request wait for the same body.
+      miss.askPeers = false;
+      if (!isPersonal) miss.bodyLock = lock;
+    } else if (first !== fill) this.#fills.withdraw(fill);
+    return first === 'broken' ? undefined : first;
   }
 
   async #ofUncacheable(
@@ -386,15 +424,6 @@ export class Outcomes {
     return this.staleIfErrorReply(held, failure.code, typeof status === 'number' ? status : undefined);
   }
 }
-
-/**
- * Whether a page is sent while it is rendered. Each rendering may differ, as by a nonce, so no other could complete it if it
- * breaks off. A collapsed request therefore waits for its end, as in nginx.
- */
-const isRendered = ({ headers, length }: Streaming): boolean =>
-  length === undefined &&
-  !hasValidator(headers) &&
-  /^text\/html/i.test(firstOf(headers, 'content-type') ?? '');
 
 const codedResponseOf = ({ status, variant, headers, length, file }: Streaming): CodedResponse => ({
   status,

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import type { ServerResponse } from 'node:http';
 import { setTimeout as pause } from 'node:timers/promises';
 import { request } from 'undici';
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
 import { manifestOf } from '../../contract/storage/blobs/contract.ts';
 import { begin, digest, end, get, held, origin, slowClient, under } from './fill-fixture.ts';
 
@@ -53,7 +53,7 @@ describe('Request collapsing', () => {
     const body = randomBytes(500_000);
     const left = Promise.withResolvers<void>();
     await begin(async (_message, response) => {
-      response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': body.length });
+      response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': body.length, etag: '"1"' });
       response.write(body.subarray(0, 1000));
       await left.promise;
       response.end(body.subarray(1000));
@@ -72,9 +72,9 @@ describe('Request collapsing', () => {
 
   it.each([
     [{ cookie: 'session=1' }, 'stalls', { etag: '"1"' }],
-    [{ cookie: 'session=1' }, 'is cut', {}],
+    [{ cookie: 'session=1' }, 'is cut', { etag: '"1"' }],
     [{ range: 'bytes=100-' }, 'stalls', { etag: '"1"' }],
-    [{ range: 'bytes=100-' }, 'is cut', { etag: 'W/"1"' }],
+    [{ range: 'bytes=100-' }, 'is cut', { etag: '"1"' }],
   ])('completes a request with %j if the shared response %s', async (own, fault, validator) => {
     const page = randomBytes(200_000);
     let first: ServerResponse | undefined;
@@ -100,19 +100,33 @@ describe('Request collapsing', () => {
     guest.body.destroy();
   });
 
-  it('gives a collapsed request another rendering of a page that breaks off', async () => {
+  it.each([
+    ['is cut', { 'content-type': 'text/html' }, {}],
+    ['is cut', { 'content-length': 1_000 }, {}],
+    ['is cut', { etag: 'W/"1"' }, { cookie: 'session=1' }],
+    ['stalls', { 'content-type': 'application/json' }, {}],
+    ['trickles', { 'content-type': 'text/html' }, {}],
+    ['trickles', {}, { cookie: 'session=1' }],
+  ])('gives waiters another rendering if a body %s, with %j and %j', async (fault, fields, own) => {
+    const second = 'nonce 2'.padEnd(1_000);
     let first: ServerResponse | undefined;
-    await begin((_, response) => {
-      response.writeHead(200, { 'cache-control': 'max-age=60', 'content-type': 'text/html' });
-      if (first) response.end('nonce 2');
-      else response.write('nonce 1');
-      first ??= response;
-    });
+    await begin(
+      (_, response) => {
+        response.writeHead(200, { 'cache-control': 'max-age=60', ...fields });
+        if (first) response.end(second);
+        else response.write('nonce 1');
+        first ??= response;
+      },
+      { options: { collapseTimeoutMs: 150 } },
+    );
     (await request(`${under.url}/a`)).body.on('error', () => undefined).resume();
-    const other = get('/a');
-    await pause(100);
+    const others = Promise.all([own, own, own].map((headers) => get('/a', headers)));
+    await pause(30);
+    if (fault === 'is cut') first?.destroy();
+    const trickle = setInterval(() => fault === 'trickles' && first?.write('.'), 20);
+    onTestFinished(() => clearInterval(trickle));
+    for (const { bytes } of await others) expect(String(bytes)).toBe(second);
     first?.destroy();
-    expect(String((await other).bytes)).toBe('nonce 2');
   });
 
   it('gives each concurrent request its own variant', async () => {

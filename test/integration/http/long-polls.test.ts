@@ -108,17 +108,16 @@ describe('A response without a length, under the lifetime of a rule', () => {
   });
 
   it.each([
-    { 'content-type': 'text/css; charset=utf-8' },
-    { 'content-type': 'application/gzip' },
-    { 'content-type': 'video/mp4', etag: '"1"' },
-  ])('is shared while it arrives, and stored, with %j', async (head) => {
+    ['/live', { 'content-type': 'video/mp4', etag: '"1"' }],
+    ['/1.m4s', { 'content-type': 'video/mp4' }],
+  ])('is shared while it arrives, and stored, as %s with %j', async (path, head) => {
     await beginHolding(600_000, head);
-    expect([(await view()).first, (await view()).first]).toEqual(['from 1;', 'from 1;']);
+    expect([(await view(path)).first, (await view(path)).first]).toEqual(['from 1;', 'from 1;']);
     open[0]?.end();
-    await expect.poll(() => held('/live').length).toBe(1);
+    await expect.poll(() => held(path).length).toBe(1);
   });
 
-  it.each(['application/json', 'text/html'])(
+  it.each(['application/json', 'text/html', 'application/gzip'])(
     'is shared and stored as %s if it ends in time',
     async (type) => {
       await beginHolding(600_000, { 'content-type': type });

@@ -23,7 +23,7 @@ describe('A large miss', () => {
   it('gives a late client its start before the origin has sent the end', async () => {
     const caughtUp = Promise.withResolvers<void>();
     await begin(async (_request, response) => {
-      response.writeHead(200, head(BODY.length)).write(BODY.subarray(0, 3 * MIB));
+      response.writeHead(200, { ...head(BODY.length), etag: '"1"' }).write(BODY.subarray(0, 3 * MIB));
       await caughtUp.promise;
       response.end(BODY.subarray(3 * MIB));
     });

@@ -34,9 +34,17 @@ export function failure(one: Case): string | undefined {
   const cause = causes.find(Boolean) ?? '';
   if (!received || isError(one))
     return `failure: a request gets ${received?.status ?? 'no response'}${cause}`;
-  if (!received.isWhole) return isVersionGone(one) ? undefined : `failure: a download is cut${cause}`;
+  if (!received.isWhole)
+    return isVersionGone(one) && (deaths.length > 0 || mayReadAlong(one))
+      ? undefined
+      : `failure: a download is cut${cause}`;
   return endedAt - startedAt > PATIENCE_MS ? `failure: a request waits for a timeout${cause}` : undefined;
 }
+
+/** Only a body with a strong validator, or a segment, may reach others before its end. */
+const mayReadAlong = ({ received, recording }: Case): boolean =>
+  (received?.headers.etag?.startsWith('"') ?? received?.headers['last-modified'] !== undefined) ||
+  (recording.plot.site.preset === 'hls' && received?.headers['content-type'] !== 'text/html');
 
 /** A response never mixes versions, so it is cut if the origin no longer has the one that it began with for its client's address. */
 const isVersionGone = ({ received, page, steps, direct, visit, endedAt }: Case): boolean =>

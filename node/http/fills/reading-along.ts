@@ -1,0 +1,21 @@
+import type { Resolved } from '../admission/request.ts';
+import { isTransformable } from '../semantics/codings.ts';
+import { namedHashOf } from '../semantics/named-content.ts';
+import { ifRangeMatches, preferredValidator } from '../semantics/validators.ts';
+import { isSegment } from './endless.ts';
+import type { Streaming } from './fill.ts';
+
+/**
+ * Whether other clients may read a body while it arrives, because a second request would bring the same bytes if it breaks
+ * off. Any other body may differ each time, as by a nonce, so they get nothing of it before its end, as in nginx.
+ */
+export function mayReadAlong(resolved: Resolved, { file, status, headers, receivedAt }: Streaming): boolean {
+  if (file) return true;
+  if (status !== 200) return false;
+  return (
+    ifRangeMatches(preferredValidator(headers) ?? '', headers, receivedAt) ||
+    namedHashOf(resolved.key) !== undefined ||
+    // A playlist may have a number in its name too.
+    (isSegment(resolved) && !isTransformable(headers))
+  );
+}
