@@ -106,7 +106,9 @@ describe.runIf(installed('chromium'))('Chromium', () => {
         [secure, 'h2'],
       ] as const) {
         for (const path of ['/a', '/part', '/shared']) {
-          await (await request(base + path, { dispatcher: agent })).body.dump();
+          await (
+            await request(base + path, { dispatcher: agent, headers: { 'accept-encoding': 'br, gzip' } })
+          ).body.dump();
           const key16 = key16Of(`${new URL(base).host}${path}` as ResourceKey, under.site.secret);
           await expect.poll(() => under.index.get(key16).length).toBe(1);
         }

@@ -80,7 +80,7 @@ describe('An origin that compresses', () => {
     expect(offers()).toEqual(['br, gzip']);
   });
 
-  it('revalidates the compressed page for a client without codings', async () => {
+  it('revalidates the compressed page only for a client that accepts it', async () => {
     const { get, under, origin } = await start();
     await get(BROWSER);
     under.demand.push(200_000);
@@ -88,7 +88,11 @@ describe('An origin that compresses', () => {
       { coding: undefined, isWhole: true },
       { coding: 'gzip' },
     ]);
-    expect(origin.seen.map(({ headers }) => headers['if-none-match'])).toEqual([undefined, 'W/"a"']);
+    expect(origin.seen.map(({ headers }) => headers['if-none-match'])).toEqual([
+      undefined,
+      undefined,
+      'W/"a"',
+    ]);
   });
 
   it('gives ranges of its own bytes, which then do not hide the compressed page', async () => {
@@ -169,6 +173,7 @@ describe('An origin that compresses', () => {
 
   it('sends a text of over 8 MiB as it is', async () => {
     const { get } = await start({ body: Buffer.alloc(9 << 20, PAGE) });
+    await get(BROWSER);
     expect(await get()).toMatchObject({ coding: undefined, isWhole: true, etag: '"a"' });
     expect(await get(BROWSER)).toMatchObject({ coding: 'gzip', isWhole: true });
   });
