@@ -11,7 +11,7 @@ const root = resolve(import.meta.dirname, '../../..');
 const cleanups: (() => void)[] = [];
 let directory: string;
 
-// Set up a fresh copy of the repository, and an npm that installs below `directory`.
+// Set up a fresh copy of the repository, and an npm that downloads nothing.
 beforeAll(() => {
   directory = scratch((fn) => cleanups.push(fn));
   const copied = [
@@ -29,7 +29,7 @@ beforeAll(() => {
   // The packages are here already, or this test would not run.
   const npm = `#!/bin/sh
 [ "$1" = ci ] && exit
-PATH=\${PATH#*:} exec npm "$@"
+PATH='${process.env.PATH}' exec npm "$@"
 `;
   writeFileSync(join(directory, 'bin/npm'), npm);
   chmodSync(join(directory, 'bin/npm'), 0o755);
@@ -57,7 +57,6 @@ const SCRIPT_MS = 580_000;
  * start of each step.
  */
 async function run(script: string): Promise<{ code: number | null; output: string }> {
-  const { PATH, HOME } = process.env;
   const shell = spawn('bash', ['-c', script], {
     cwd: join(directory, 'presage'),
     // A process group, which also contains the daemons that the script leaves running.
@@ -65,10 +64,9 @@ async function run(script: string): Promise<{ code: number | null; output: strin
     env: {
       // The pages start several PoPs on this machine, and each would take threads for all its cores.
       PRESAGE_HTTP_THREADS: '1',
-      HOME,
-      PATH: `${directory}/bin:${directory}/global/bin:${PATH}`,
+      HOME: directory,
+      PATH: `${directory}/bin:${process.env.PATH}`,
       NODE_COMPILE_CACHE: join(directory, 'cache'),
-      npm_config_prefix: join(directory, 'global'),
       npm_config_offline: 'true',
     },
   });
