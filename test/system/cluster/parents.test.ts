@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { createServer, type IncomingHttpHeaders } from 'node:http';
+import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { request } from 'undici';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -50,17 +51,24 @@ describe('A parent, with HTTP threads, cookies and originAuth,', () => {
     const skipped = async () =>
       JSON.stringify(await Promise.all(cluster.pops.map((pop) => pop.rpc('peers'))));
     await expect.poll(skipped).not.toContain('"fetches"');
-    seen = [];
     const headers = { host: 'files.example', cookie: '_ga=1' };
-    const responses = await Promise.all(
-      cluster.pops.map((pop) => request(pop.ready.http + path, { headers })),
-    );
+    const ask = (pop: number, target: string) => request(cluster.pops[pop]!.ready.http + target, { headers });
+    // Without a validator, only the first client gets a body while it arrives. So find a URL for which that is at the child.
+    async function beginAtChild(turn = 0): Promise<{ parent: number; target: string; body: Readable }> {
+      seen = [];
+      const target = `${path}/${turn}`;
+      const { body } = await ask(turn % 2, target);
+      const parent = Number(seen[0]?.['x-key']);
+      if (parent !== turn % 2) return { parent, target, body };
+      body.on('error', () => undefined).destroy();
+      return beginAtChild(turn + 1);
+    }
+    const { parent, target, body } = await beginAtChild();
+    if (range) (await ask(parent, target)).body.on('error', () => undefined).destroy();
     expect(seen).toHaveLength(1);
     expect(seen[0]).not.toHaveProperty('cookie');
-    const parent = Number(seen[0]?.['x-key']);
-    responses[parent]?.body.on('error', () => undefined).destroy();
     cluster.pops[parent]?.process.kill(signal);
-    expect((await buffer(responses[1 - parent]!.body)).equals(FILM)).toBe(true);
+    expect((await buffer(body)).equals(FILM)).toBe(true);
     expect([seen[1]?.['x-key'], seen[1]?.range]).toEqual([`${1 - parent}`, range]);
     const { out } = await presage(['status', '--data-dir', cluster.pops[1 - parent]!.dataDir]);
     expect(out).toMatch(/traffic .* to clients, .* [1-9][\d.]* \w+ from other PoPs/);

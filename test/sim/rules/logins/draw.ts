@@ -73,7 +73,6 @@ export function drawPlot(seed: number, size?: number): Plot {
   const pages = Array.from({ length: PAGES }, (_, index) => drawPage(draws.apart(), index));
   const steps = pages.flatMap((page, index) => drawSteps(draws.apart(), page, index, pops));
   if (draws.chance(0.5)) steps.push(...drawDeath(draws.apart(), steps));
-  steps.push(...steps.flatMap(editDuring));
   return {
     seed,
     pops,
@@ -87,14 +86,6 @@ export function drawPlot(seed: number, size?: number): Plot {
     steps: steps.sort((a, b) => a.at - b.at),
   };
 }
-
-/** A page without a strong ETag changes while its body breaks off, so that no second response can complete the first. */
-const editDuring = (step: Step): Step[] =>
-  step.type === 'fault' &&
-  (step.fault === 'cut' || step.fault === 'stall') &&
-  ['none', 'weak'].includes(step.page.etag)
-    ? [{ type: 'edit', at: step.at + 200, page: step.page }]
-    : [];
 
 /** A death matters most just after a download has begun, and at a PoP that may have the file. */
 function drawDeath(draws: SeededDraws, steps: readonly Step[]): Step[] {
