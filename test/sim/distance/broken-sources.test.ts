@@ -75,7 +75,9 @@ describe.each(['parent', 'holder'])('A download from a %s', (source) => {
       cluster.origin.version = 2;
       cluster.crash(pop);
     };
-    expect(await download(path, 1, change)).toEqual([false, false, false]);
+    // Further clients wait for the end of a fetch, but read a stored body at once.
+    const other = source === 'parent' ? 2 : false;
+    expect(await download(path, 1, change)).toEqual([false, other, other]);
   });
 
   it.each(SIZES)('of %i bytes leaves no old byte behind a purge in its middle', async (size) => {
