@@ -2,11 +2,12 @@ import type { Key16, PopId } from '../../protocol/core/ids.ts';
 import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
+import { atMost } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { HEAD_STATUS } from '../../protocol/core/slices.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import { STEM_LENGTH_MAX } from '../../protocol/purge/invalidation/stems.ts';
-import { WRITES_PROTOCOL, WriteLog } from '../../protocol/purge/invalidation/write-log.ts';
+import { WRITES_PROTOCOL, type WriteLog } from '../../protocol/purge/invalidation/write-log.ts';
 import { type Change, DUE_MAX, type Write } from '../../protocol/purge/invalidation/writes.ts';
 import type { Holder } from '../../protocol/replication/catalogue/holdings.ts';
 import { variantId } from '../../protocol/replication/catalogue/versions.ts';
@@ -14,6 +15,7 @@ import { plainSpelling } from '../../protocol/sites/spellings.ts';
 import type { ActorRef, ActorReply } from '../kernel/actor.ts';
 import type { ReplicaStore } from '../services/storage/replicas.ts';
 import type { MissedWrites } from './missed-writes.ts';
+import type { SavedWrites } from './saved-writes.ts';
 
 /** Waiting writes above which further ones are only reported, if that reaches all members. These take 10 s. */
 const REPORTED_BACKLOG = 200;
@@ -36,6 +38,7 @@ export type WritePurgerMessage =
 
 export interface ClientWritesDeps extends Pick<World, 'clock' | 'metrics'> {
   readonly missedWrites: MissedWrites | undefined;
+  readonly saved: SavedWrites;
   readonly purges: PurgeSet;
   readonly index: ReplicaStore;
   readonly streams: Streams;
@@ -52,7 +55,8 @@ export interface ClientWritesDeps extends Pick<World, 'clock' | 'metrics'> {
  * in `write-purger.ts`, which issues the purges and sends the reports.
  */
 export class ClientWrites {
-  readonly unreported = new WriteLog();
+  readonly unreported: WriteLog;
+  readonly saved: SavedWrites;
   /** The purges that are not on disk yet, by scope. */
   readonly issuing = new Map<string, Promise<void>>();
   readonly missed: MissedWrites | undefined;
@@ -62,9 +66,16 @@ export class ClientWrites {
   constructor(deps: ClientWritesDeps) {
     const { metrics, purges, index } = deps;
     this.#deps = deps;
+    this.saved = deps.saved;
+    this.unreported = deps.saved.log;
     this.missed = deps.missedWrites;
     this.#limit = declareLimit(metrics, 'purge.writes', { max: DUE_MAX, used: () => purges.writes.size });
     index.catalogue.peers.onHeld = (key16, holder) => this.#announced(key16, holder);
+    // A peer that has not been told would otherwise bring the old response back to this PoP.
+    for (const { site, key16, soft } of this.unreported.writes) {
+      const hashes = purges.hashesOf(site);
+      if (hashes) purges.writes.watch({ hashes, at: deps.clock.now(), target: hashes.url(key16), soft });
+    }
   }
 
   /** Whether no write waits for a purge or a report. */
@@ -72,14 +83,16 @@ export class ClientWrites {
     return this.#deps.purges.writes.isIdle && this.unreported.size === 0;
   }
 
-  /** Takes effect on this PoP at once. Resolves when its purges are on disk. Never rejects. */
+  /** Takes effect on this PoP at once. Resolves when its purges and reports are on disk. Never rejects. */
   async written(changes: readonly Change[]): Promise<void> {
     const purger = this.#deps.purger();
     const wasIdle = this.isIdle;
     const due = changes.flatMap((change) => this.#note(change));
+    const saved = this.unreported.size > 0 && atMost(this.#deps.clock, WAIT_MS, this.saved.save());
     if (due.length > 0)
       await purger.ask<void>((reply) => ({ type: 'purge', due, reply }), WAIT_MS).catch(() => undefined);
     else if (wasIdle && !this.isIdle) purger.notify({ type: 'wake' });
+    await saved;
   }
 
   /**

@@ -116,9 +116,10 @@ class WritePurger implements Behavior<Message> {
     yield* wait(this.#keepWaiting());
   }
 
-  #keepWaiting(): Promise<void> {
-    const { purges, queue } = this.#deps;
-    return queue.keepOnly([...purges.writes.due(), ...purges.writes.overflowed().map(wholeSite)]);
+  #keepWaiting(): Promise<unknown> {
+    const { purges, queue, writes } = this.#deps;
+    const waiting = [...purges.writes.due(), ...purges.writes.overflowed().map(wholeSite)];
+    return Promise.all([queue.keepOnly(waiting), writes.saved.sync()]);
   }
 
   /** Issues the purge for a write through a peer. Half of the tokens are kept for the writes through this PoP. */

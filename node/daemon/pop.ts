@@ -2,6 +2,7 @@ import { isIPv4, isIPv6 } from 'node:net';
 import { VoteGuard } from '../../actors/consensus/vote-guard.ts';
 import { ClientWrites } from '../../actors/invalidation/client-writes.ts';
 import { PurgeQueue } from '../../actors/invalidation/purge-queue.ts';
+import { SavedWrites } from '../../actors/invalidation/saved-writes.ts';
 import { ActorSystem } from '../../actors/kernel/system.ts';
 import type { Authority } from '../../actors/services/certificates/authority.ts';
 import type { PopAddresses } from '../../actors/steering/members.ts';
@@ -290,6 +291,7 @@ export async function startPop(
   const writes = new ClientWrites({
     ...writing,
     missedWrites: store.missedWrites,
+    saved: await SavedWrites.open(database, world.clock.monotonic()),
     isStandalone: !network,
     purger: () => actors.writePurger,
   });

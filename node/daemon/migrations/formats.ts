@@ -26,6 +26,7 @@ export const PARTS = {
   purgeLog: 1,
   purgeBatches: 1,
   waitingPurges: 1,
+  writeReports: 1,
   meta: 1,
   history: 2,
   learned: 2,

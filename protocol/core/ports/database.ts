@@ -8,6 +8,7 @@ export const TABLES = {
   meta: 5,
   purgeBatches: 8,
   waitingPurges: 60,
+  writeReports: 61,
   history: 10,
   learned: 11,
   pops: 12,

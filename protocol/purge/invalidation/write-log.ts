@@ -34,26 +34,53 @@ export const WRITES_PROTOCOL = streamProtocol({
 });
 
 /** `at` is monotonic ms. */
-type LoggedWrite = Omit<ReportedWrite, 'ageMs'> & { readonly at: number };
+export type LoggedWrite = Omit<ReportedWrite, 'ageMs'> & { readonly at: number; readonly position: number };
+
+/** Learns of the changes that must outlive the process. */
+export interface WriteLogWatcher {
+  added(write: LoggedWrite): void;
+  dropped(write: LoggedWrite): void;
+  told(peer: PopId, position: number): void;
+}
 
 /** The writes that some member has not been told of yet, in order. */
 export class WriteLog {
-  #writes: LoggedWrite[] = [];
+  readonly #writes: LoggedWrite[];
   /** Position of the first of them. */
-  #first = 0;
+  #first: number;
   /** Writes since the last `flush`. Those to one URL are merged. */
   readonly #recent = new Map<Key16, LoggedWrite>();
-  readonly #positions = new Map<PopId, number>();
+  readonly #positions: Map<PopId, number>;
+  readonly #watcher: WriteLogWatcher;
+
+  /** Continues the log of an earlier run. If some of its writes are lost, a peer may get the earlier ones twice. */
+  constructor(writes: LoggedWrite[], positions: Map<PopId, number>, end: number, watcher: WriteLogWatcher) {
+    this.#writes = writes;
+    this.#first = end - writes.length;
+    this.#positions = positions;
+    this.#watcher = watcher;
+  }
+
+  /** The writes up to the last `flush`. */
+  get writes(): readonly LoggedWrite[] {
+    return this.#writes;
+  }
+
+  /** Position of the next write. */
+  get end(): number {
+    return this.#first + this.size;
+  }
 
   get size(): number {
     return this.#writes.length + this.#recent.size;
   }
 
-  add(write: LoggedWrite): void {
-    this.#recent.set(write.key16, {
-      ...write,
-      soft: write.soft && this.#recent.get(write.key16)?.soft !== false,
-    });
+  add(write: Omit<LoggedWrite, 'position'>): void {
+    const earlier = this.#recent.get(write.key16);
+    const soft = write.soft && earlier?.soft !== false;
+    const merged = { ...write, soft, position: earlier?.position ?? this.end };
+    this.#recent.set(write.key16, merged);
+    if (soft !== earlier?.soft) this.#watcher.added(merged);
   }
 
   /** Takes in the recent writes, and drops what all `members` have. Returns how many more had to be dropped for room. */
@@ -63,7 +90,7 @@ export class WriteLog {
     const { length } = this.#writes;
     const told = Math.min(length, ...members.map((pop) => this.#indexOf(pop)));
     const dropped = Math.max(told, length - LOGGED_WRITES);
-    this.#writes.splice(0, dropped);
+    for (const write of this.#writes.splice(0, dropped)) this.#watcher.dropped(write);
     this.#first += dropped;
     return dropped - told;
   }
@@ -73,9 +100,13 @@ export class WriteLog {
     const index = this.#indexOf(peer);
     const writes = this.#writes
       .slice(index, index + REPORTED_WRITES)
-      .map(({ at, ...write }) => ({ ...write, ageMs: Math.floor(now - at) }));
+      .map(({ site, key16, soft, at }) => ({ site, key16, soft, ageMs: Math.floor(now - at) }));
     const end = this.#first + index + writes.length;
-    return { writes, told: () => void this.#positions.set(peer, end) };
+    const told = (): void => {
+      this.#positions.set(peer, end);
+      this.#watcher.told(peer, end);
+    };
+    return { writes, told };
   }
 
   #indexOf(peer: PopId): number {

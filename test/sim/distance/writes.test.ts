@@ -188,6 +188,27 @@ describe('A write through one PoP', () => {
     },
   );
 
+  it.each(['crash', 'stop'])('is still reported after a %s, to the PoPs that lack it', async (end) => {
+    await start({ shield: 'off' });
+    origin.isTagFixed = true;
+    await store(NEIGHBOR, '/a', '/b', '/other');
+    await cluster.pass(5_000, cluster.pop(NEIGHBOR).stop());
+    for (const path of ['/a', '/b']) {
+      cluster.running(FAR).store.replicas.catalogue.peers.holders = () => [];
+      await send(FAR, 'PUT', path);
+      await cluster.wait(2_000);
+      await store(NEAR, path);
+      if (end === 'crash') cluster.crash(FAR);
+      await cluster.pass(5_000, end === 'crash' ? Promise.resolve() : cluster.pop(FAR).stop());
+      await cluster.add(FAR, 5_000);
+      connect(FAR);
+    }
+    expect(purges()).toBe(0);
+    await cluster.add(NEIGHBOR, 5_000);
+    connect(NEIGHBOR);
+    expect(await read(NEIGHBOR, '/a', '/b', '/other')).toEqual(['v3', 'v3', 'v1']);
+  });
+
   it('applies to its own PoP while its purge has to wait', async () => {
     await start();
     await store(NEIGHBOR, '/page', '/page?_rsc=1');
