@@ -11,8 +11,8 @@ const FLUSH_MS = 5000;
 /** Time for the last output of a start that has failed, ms. */
 const EXIT_MS = 500;
 
-/** Threads for reads and writes that wait for a disk. With Node's four, cold reads queue behind each other. */
-const FILE_THREADS = { perCore: 4, max: 64 };
+/** Threads for reads and writes that wait for a disk. One disk gets about half of them (`storage/disks/calls.ts`). */
+const FILE_THREADS = { perCore: 16, max: 256 };
 
 const { engines } = nodeModule.createRequire(import.meta.url)('../package.json');
 const required: string = engines.node.replace('>=', '');

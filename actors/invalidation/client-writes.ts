@@ -46,6 +46,7 @@ export interface ClientWritesDeps extends Pick<World, 'clock' | 'metrics'> {
   readonly isStandalone: boolean;
   /** The other PoPs that may be serving. */
   members(): readonly PopId[];
+  isDiskHanging(): boolean;
   purger(): ActorRef<WritePurgerMessage>;
 }
 
@@ -126,7 +127,10 @@ export class ClientWrites {
     const isSliced = catalogue.get(key16).some(({ status }) => status === HEAD_STATUS);
     const own = { hashes, at, isCreated, namesHash, target: hashes.url(key16), soft: !isReplaced };
     const due: Write[] = [];
-    if (isStandalone ? isSliced && isReplaced : isStored && (isSliced || !this.#isBacklogged)) due.push(own);
+    // A deletion that waits for a disk does not survive a restart.
+    if (isStored && this.#deps.isDiskHanging()) due.push(own);
+    else if (isStandalone ? isSliced && isReplaced : isStored && (isSliced || !this.#isBacklogged))
+      due.push(own);
     else if (!isStandalone) {
       purges.writes.watch(own);
       this.unreported.add({ site, key16, soft: own.soft, at: clock.monotonic() });

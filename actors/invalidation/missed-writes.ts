@@ -62,7 +62,8 @@ export class MissedWrites {
   async applyTo(replicas: ReplicaStore): Promise<void> {
     if (this.#keys.size > 0) await replicas.loaded;
     await forEachOf([...this.#keys], DROPS_AT_ONCE, async (key16) => {
-      for (const { variant } of [...(await replicas.load(key16, true))]) await replicas.drop(key16, variant);
+      for (const { variant } of [...(await replicas.loadWritten(key16, true))])
+        await replicas.drop(key16, variant);
     });
   }
 

@@ -35,6 +35,7 @@ export interface WriteReportsDeps extends Pick<World, 'demand'> {
   readonly audience: Pick<Audience, 'allows'>;
   /** The other PoPs that may be serving. */
   members(): readonly PopId[];
+  isDiskHanging(): boolean;
 }
 
 /** Issues a purge for a write if the limits allow it now. Never rejects. */
@@ -126,12 +127,13 @@ export class WriteReports {
   /** Ends the responses from before a write. A purge is better than deleting them: it reaches slices, fronts and absent PoPs. */
   async #end(write: ReportedWrite, at: number): Promise<void> {
     const { index } = this.#deps;
-    const loaded = await index.load(write.key16, true);
+    const loaded = await index.loadWritten(write.key16, true);
     const older = loaded.filter(
       ({ site, requestedAt }) =>
         site === write.site && (requestedAt < at || isInFuture(requestedAt, this.#deps.demand.now())),
     );
-    if (older.length === 0) return;
+    const isUnread = loaded.length === 0 && this.#deps.isDiskHanging();
+    if (older.length === 0 && !isUnread) return;
     const isPurged = await this.#purge(write);
     for (const replica of older)
       if (!isPurged || index.validity(replica) === 'valid') await index.drop(replica.key16, replica.variant);

@@ -287,6 +287,7 @@ export async function startPop(
     purges: store.purges,
     index: store.replicas,
     members: () => connections.census.others(),
+    isDiskHanging: () => store.disks.set.hanging.length > 0,
   };
   const writes = new ClientWrites({
     ...writing,

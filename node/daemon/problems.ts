@@ -20,6 +20,7 @@ import type { PurgeTokens } from '../cluster/purge-tokens.ts';
 import type { Config } from '../config/config.ts';
 import { CANNOT_FOLLOW, incompatibilityOf } from '../p2p/network/incompatibility.ts';
 import type { Memory } from '../platform/memory.ts';
+import { HANGS } from '../storage/disks/calls.ts';
 import type { AutomaticCertificates } from './certificates.ts';
 import { memberProblems } from './member-problems.ts';
 import type { Origins } from './origins.ts';
@@ -159,6 +160,14 @@ function* resourceProblems({
       'mount it again; if you replace it or remove it from storage.disks, restart this PoP',
       path,
     );
+  for (const path of disks.set.hanging.map((disk) => disks.paths[disk]!))
+    if (!disks.failures.has(path))
+      yield problem(
+        'DISK_FAILED',
+        `${path} is not used (${HANGS})`,
+        'check the device; this PoP uses it again when it answers',
+        path,
+      );
   const { objects, budget } = config.storage;
   const used = replicas.usage();
   if (used.replicas >= TABLE_FULL.objects * objects && used.diskBytes < TABLE_FULL.budget * budget)

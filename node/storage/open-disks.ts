@@ -12,6 +12,7 @@ import type { Config } from '../config/keys.ts';
 import { BlobFiles, diskError } from './blobs/files.ts';
 import { openDirectory } from './disk.ts';
 import { Roll, readLabel, syncFolder, UNLABELED, unlessMissing, writeLabel } from './disk-roll.ts';
+import { callsTo } from './disks/calls.ts';
 import { DiskSet } from './disks/disk-set.ts';
 import { DISK_FOLDERS, hasVanished, LABEL_FILE } from './disks/label.ts';
 import { fastPathsOff, type PathOff } from './fast-paths.ts';
@@ -79,7 +80,7 @@ export async function openDisks(
   if (!known && storage.disks.length === 0)
     return {
       paths: [dataDir],
-      set: new DiskSet([storage.budget]),
+      set: new DiskSet([storage.budget], [callsTo(dataDir)]),
       failures,
       fastPathsOff: await probe([dataDir]),
     };
@@ -141,6 +142,7 @@ export class DiskRoster implements AbsentDisks {
     this.#deps = deps;
     this.set = new DiskSet(
       disks.map(({ budget }) => budget),
+      disks.map(({ path }) => callsTo(path)),
       { now: () => deps.clock.monotonic(), giveUp: (disk, { message }) => this.#giveUp(disk, message) },
       disks.flatMap(({ id }, disk) => (id ? disk : [])),
     );
@@ -200,11 +202,15 @@ export class DiskRoster implements AbsentDisks {
     for (const [disk, { path }] of this.#disks.entries()) {
       if (disk === this.#returning) continue;
       if (!this.set.working.includes(disk)) {
-        if ((await this.#isBack(disk, path)) && this.#returning === undefined)
-          void this.#takeBack(disk, takeBack);
+        const isBack = await callsTo(path)
+          .run(() => this.#isBack(disk, path))
+          .catch(() => false);
+        if (isBack && this.#returning === undefined) void this.#takeBack(disk, takeBack);
         continue;
       }
-      const isGone = await hasVanished(path);
+      const isGone = await callsTo(path)
+        .run(() => hasVanished(path))
+        .catch(() => false);
       if (!this.set.working.includes(disk)) continue;
       // The last disk is only reported. It stays in the store, and so misses nothing.
       if (!isGone) this.#failures.delete(path);

@@ -1,3 +1,4 @@
+import { dirname } from 'node:path';
 import { threadId } from 'node:worker_threads';
 import { REPLICA_RECORD } from '../../actors/services/storage/tables.ts';
 import { BlobTable } from '../../protocol/core/blob-table.ts';
@@ -10,6 +11,7 @@ import { BlobFiles } from './blobs/files.ts';
 import { MemoryTier } from './blobs/memory-tier.ts';
 import { readPart } from './blobs/read-part.ts';
 import { BlobReader } from './blobs/reader.ts';
+import { callsTo, type DiskCalls } from './disks/calls.ts';
 import { BodyCodec } from './segments/body.ts';
 import { decodeEntry, diskAt, IN_BLOB, segmentAt, UNIT, unitAt } from './segments/format.ts';
 import { logName } from './segments/segment.ts';
@@ -35,12 +37,14 @@ export class StoreView {
   readonly memory: MemoryTier;
   readonly #rows: EntryRows;
   readonly #folders: readonly string[];
+  readonly #calls: readonly DiskCalls[];
   readonly #codec: BodyCodec;
 
   constructor({ entries, folders, blobs }: StorePlace, memoryBytes: number, threads: number) {
     const { directories, table, encryptionKey } = blobs;
     this.#rows = new EntryRows(entries);
     this.#folders = folders;
+    this.#calls = folders.map((folder) => callsTo(dirname(folder)));
     this.#codec = new BodyCodec(encryptionKey);
     this.memory = new MemoryTier(memoryBytes, seededRandom(threadId));
     this.blobs = new BlobReader({
@@ -65,7 +69,8 @@ export class StoreView {
       for (const place of this.#placesOf(key16)) {
         const { position, units } = place;
         const path = `${this.#folders[diskAt(position)]}/${logName(segmentAt(position))}`;
-        const entry = decodeEntry(await readPart(path, unitAt(position) * UNIT, units * UNIT));
+        const calls = this.#calls[diskAt(position)]!;
+        const entry = decodeEntry(await readPart(calls, path, unitAt(position) * UNIT, units * UNIT));
         if (!entry) return [];
         if (!entry.key.startsWith(key16)) continue;
         const body = entry.encoding & IN_BLOB ? undefined : this.#codec.decode(entry.encoding, entry.body);

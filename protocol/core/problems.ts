@@ -66,7 +66,7 @@ const KINDS = {
   },
   PURGES_UNWRITABLE: { meaning: 'Purges and votes cannot be written.', unready: 'purges cannot be written' },
   DISK_FAILED: {
-    meaning: 'A directory of `storage.disks` is missing or has failed, and is not used until it is back.',
+    meaning: 'A directory of the store is missing, has failed or hangs, and is not used until it is back.',
     subject: 'directory',
     effect: 'Its responses are fetched again. The other disks keep theirs.',
   },

@@ -227,6 +227,8 @@ export interface ReplicaIndex {
     receivedAt: number,
     isRoutine?: boolean,
   ): Promise<Replica | undefined>;
+  /** Like `load`, after a write. Deletes the replicas that cannot be read, because their disk may recover. */
+  loadWritten(key16: Key16): Promise<readonly Replica[]>;
   /** Deletes one variant. Never rejects: a limited number of deletions wait in memory for a disk that fails. */
   drop(key16: Key16, variant: string): Promise<void>;
   /** Gives up the blob of a response that must not be stored. Its readers can finish. */

@@ -125,6 +125,10 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
     });
   }
 
+  async loadWritten(key16: Key16): Promise<readonly Replica[]> {
+    return this.load(key16);
+  }
+
   async drop(key16: Key16, variant: string): Promise<void> {
     this.#invalidated(key16);
     const rest = this.get(key16).filter((replica) => replica.variant !== variant);

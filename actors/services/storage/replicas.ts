@@ -232,12 +232,17 @@ export class ReplicaStore implements ReplicaIndex {
     return load;
   }
 
-  async #load(key16: Key16, isForOneUse: boolean): Promise<readonly HeldReplica[]> {
+  async loadWritten(key16: Key16, isForOneUse = false): Promise<readonly HeldReplica[]> {
+    return this.#entries.countOf(key16) === 0 ? this.get(key16) : this.#load(key16, isForOneUse, true);
+  }
+
+  async #load(key16: Key16, isForOneUse: boolean, isWritten = false): Promise<readonly HeldReplica[]> {
     let entries: readonly Entry[] = [];
     try {
       entries = await this.#entries.get(key16);
     } catch (error) {
       this.#world.metrics.count('errors_total', { code: codeOf(error, 'STORE_IO') });
+      if (isWritten) this.#entries.discard(key16);
     }
     return this.#restoreAll(key16, entries, isForOneUse);
   }

@@ -1,4 +1,4 @@
-import { codeOf } from '../../../protocol/core/errors.ts';
+import { coded, codeOf } from '../../../protocol/core/errors.ts';
 import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
 import type { Blobs } from '../../../protocol/core/ports/blobs.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
@@ -159,7 +159,9 @@ export class Scrubber {
     try {
       for await (const _ of this.#deps.blobs.read(content)) if (this.#isStopped) return true;
       return true;
-    } catch {
+    } catch (error) {
+      // A disk that hangs has damaged nothing.
+      if (coded(error).data.hangs) throw error;
       this.#deps.refetch(key16);
       return false;
     }

@@ -101,10 +101,11 @@ export class OriginProxy {
     ]);
     for (const change of all) this.#fills.invalidate(site, change);
     for (const { key16, isOnlyNamed } of all) {
-      const replicas = [...(await deps.index.load(key16))];
+      const wasStored = deps.index.has(key16);
+      const replicas = [...(await deps.index.loadWritten(key16))];
       for (const replica of replicas)
         if (!isOnlyNamed || !(await this.#expire(replica))) await deps.index.drop(key16, replica.variant);
-      if (replicas.length > 0) await deps.leaseIssuer?.invalidate(key16);
+      if (wasStored) await deps.leaseIssuer?.invalidate(key16);
     }
     await purged;
   }

@@ -2,6 +2,7 @@ import { connect, type TLSSocket } from 'node:tls';
 import { isErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
 import { decompress } from '../../platform/compression.ts';
+import { isHang } from '../../storage/disks/calls.ts';
 import type { ChunkBuffers } from './buffers.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
 
@@ -244,10 +245,18 @@ export class PeerConnection {
       return;
     }
     this.#writing += 1;
+    let isInUse = false;
     deliver(request, bytes, this.#isCompressed)
-      .then(() => request.done(ms), request.fail)
+      .then(
+        () => request.done(ms),
+        (error) => {
+          // An overdue write may still read the buffer.
+          isInUse = isHang(error);
+          request.fail(error);
+        },
+      )
       .finally(() => {
-        this.#buffers.release(body);
+        if (!isInUse) this.#buffers.release(body);
         this.#writing -= 1;
         if (this.#writing === WRITING_MAX - 1) this.#socket.resume();
       });

@@ -11,6 +11,7 @@ import {
 } from '../../../protocol/core/ports/blobs.ts';
 import { Extent } from '../../../protocol/core/ports/extents.ts';
 import { OpenFile, stampOf } from '../../platform/open-file.ts';
+import { isHang } from '../disks/calls.ts';
 import { type ChunkCipher, SALT_BYTES } from './cipher.ts';
 import { diskError, readExactly, withFolder, writeExactly } from './files.ts';
 import {
@@ -71,7 +72,7 @@ export class ChunkAssembler implements BlobAssembler {
         const chunk = await this.#verified(Math.floor((position - HEADER_BYTES) / CHUNK_BYTES));
         return chunk.subarray(start, start + length);
       },
-      close: () => void file.close().catch(() => undefined),
+      close: () => void host.calls.cleanUp(() => file.close()),
     });
     this.#cipher = cipher;
     this.#missing = new Set(manifest.chunks.keys());
@@ -86,16 +87,20 @@ export class ChunkAssembler implements BlobAssembler {
   ): Promise<ChunkAssembler> {
     const encrypted = host.cipherOf !== undefined;
     const reserved = fileBytes({ size: manifest.size, encrypted });
+    const { calls, cipherOf: make } = host;
     let counted = alreadyCounted;
+    let opened: FileHandle | undefined;
     try {
       await host.space.reserve(Math.max(0, reserved - alreadyCounted));
       if (alreadyCounted > reserved) host.space.release(alreadyCounted - reserved);
       counted = reserved;
-      const file = await withFolder(host.path, () =>
-        open(host.path, constants.O_RDWR | constants.O_CREAT, 0o600),
+      const file = await calls.run(
+        () => withFolder(host.path, () => open(host.path, constants.O_RDWR | constants.O_CREAT, 0o600)),
+        (late) => late.close(),
       );
-      const present = alreadyCounted > 0 || encrypted ? (await file.stat()).size : 0;
-      const cipher = host.cipherOf && (await cipherOf(file, present, host.cipherOf));
+      opened = file;
+      const present = alreadyCounted > 0 || encrypted ? (await calls.run(() => file.stat())).size : 0;
+      const cipher = make && (await calls.run(() => cipherOf(file, present, make)));
       const assembler = new ChunkAssembler(host, manifest, file, cipher, reserved);
       for (const index of manifest.chunks.keys()) {
         const shape = { size: manifest.size, encrypted };
@@ -105,7 +110,8 @@ export class ChunkAssembler implements BlobAssembler {
       return assembler;
     } catch (error) {
       host.space.release(counted);
-      await rm(host.path, { force: true }).catch(() => undefined);
+      if (opened || alreadyCounted > 0 || !isHang(error))
+        await calls.cleanUp(() => rm(host.path, { force: true }).finally(() => opened?.close()));
       throw host.failed(diskError(error, 'opening a partial blob'));
     }
   }
@@ -193,10 +199,8 @@ export class ChunkAssembler implements BlobAssembler {
   /** Reads and decrypts a chunk without verifying its hash. */
   async #read(index: number): Promise<Buffer> {
     const shape = { size: this.#manifest.size, encrypted: this.#cipher !== undefined };
-    const stored = await readExactly(
-      this.#file,
-      chunkPosition(index, shape.encrypted),
-      storedLength(shape, index),
+    const stored = await this.#host.calls.run(() =>
+      readExactly(this.#file, chunkPosition(index, shape.encrypted), storedLength(shape, index)),
     );
     return this.#cipher?.decrypt(index, stored) ?? stored;
   }
@@ -218,13 +222,15 @@ export class ChunkAssembler implements BlobAssembler {
     const shape = { size: this.#manifest.size, encrypted: this.#cipher !== undefined };
     try {
       const { header, table } = encodeFrame(this.#manifest, 'disk', this.#cipher?.salt);
-      await writeExactly(this.#file, tablePosition(shape), table);
-      await writeExactly(this.#file, 0, header);
-      if (stampOf(this.#file.fd).size > fileBytes(shape)) await this.#file.truncate(fileBytes(shape));
+      await this.#host.calls.run(async () => {
+        await writeExactly(this.#file, tablePosition(shape), table);
+        await writeExactly(this.#file, 0, header);
+        if (stampOf(this.#file.fd).size > fileBytes(shape)) await this.#file.truncate(fileBytes(shape));
+      });
       const frame = { ...this.#manifest, salt: this.#cipher?.salt };
       await this.#host.commit(frame, this.#host.path, this.#reserved, this.#followed.seal());
     } catch (error) {
-      await rm(this.#host.path, { force: true }).catch(() => undefined);
+      await this.#host.calls.cleanUp(() => rm(this.#host.path, { force: true }));
       this.#host.space.release(this.#reserved);
       throw this.#host.failed(diskError(error, 'finishing a blob'));
     } finally {

@@ -6,6 +6,7 @@ import { CHUNK_BYTES, type ChunkRequest, chunkHashOf } from '../../../protocol/c
 import { Extent } from '../../../protocol/core/ports/extents.ts';
 import { OpenFile } from '../../platform/open-file.ts';
 import { isCached } from '../../platform/page-cache.ts';
+import type { DiskCalls } from '../disks/calls.ts';
 import { ChunkCipher, SALT_BYTES } from './cipher.ts';
 import { BlobFiles, diskError, isMissing, readExactly, readInto, writeExactly } from './files.ts';
 import { type BlobName, chunkPosition, HEADER_BYTES, SALT_AT, storedLength } from './format.ts';
@@ -25,6 +26,7 @@ export interface BlobPlace {
  */
 export class ChunkFile {
   readonly size: number;
+  readonly #calls: DiskCalls;
   readonly #file: FileHandle;
   /** The same file, which stays open until its last extent is sent. */
   readonly #sent: OpenFile;
@@ -32,12 +34,19 @@ export class ChunkFile {
   /** Chunks that have been written; undefined for a complete blob. */
   readonly #written: Set<number> | undefined;
 
-  private constructor(size: number, file: FileHandle, cipher: ChunkCipher | undefined, isWhole: boolean) {
+  private constructor(
+    calls: DiskCalls,
+    size: number,
+    file: FileHandle,
+    cipher: ChunkCipher | undefined,
+    isWhole: boolean,
+  ) {
+    this.#calls = calls;
     this.size = size;
     this.#file = file;
     this.#sent = new OpenFile(file.fd, {
-      load: (position, length) => readExactly(file, position, length),
-      close: () => void file.close().catch(() => undefined),
+      load: (position, length) => calls.run(() => readExactly(file, position, length)),
+      close: () => void calls.cleanUp(() => file.close()),
     });
     this.#cipher = cipher;
     this.#written = isWhole ? undefined : new Set();
@@ -49,7 +58,7 @@ export class ChunkFile {
     if (!file) throw new PresageError('CONTENT_MISSING', undefined, { hash });
     const openAs = (encrypted: boolean): Promise<ChunkFile> => {
       const name = { hash, size: file.size, encrypted };
-      return ChunkFile.#open(place, new BlobFiles(place.directories[file.disk]!).path(name), name, true);
+      return ChunkFile.#open(place, new BlobFiles(place.directories[file.disk]!), name, true);
     };
     try {
       return await openAs(file.encrypted).catch((error) =>
@@ -69,8 +78,8 @@ export class ChunkFile {
     const name = { hash, size, encrypted };
     const files = new BlobFiles(place.directories[disk]!);
     try {
-      return await ChunkFile.#open(place, files.partial(name), name, false).catch((error) =>
-        isMissing(error) ? ChunkFile.#open(place, files.path(name), name, true) : Promise.reject(error),
+      return await ChunkFile.#open(place, files, name, false).catch((error) =>
+        isMissing(error) ? ChunkFile.#open(place, files, name, true) : Promise.reject(error),
       );
     } catch (error) {
       throw diskError(error, 'opening a partial blob');
@@ -79,13 +88,17 @@ export class ChunkFile {
 
   static async #open(
     { encryptionKey }: Pick<BlobPlace, 'encryptionKey'>,
-    path: string,
-    { size, encrypted }: BlobName,
+    files: BlobFiles,
+    name: BlobName,
     isWhole: boolean,
   ): Promise<ChunkFile> {
-    const file = await open(path, isWhole ? 'r' : 'r+');
-    const salt = encrypted ? await readExactly(file, SALT_AT, SALT_BYTES) : undefined;
-    return new ChunkFile(size, file, salt && new ChunkCipher(encryptionKey, salt), isWhole);
+    const { size, encrypted } = name;
+    const opening = async () => {
+      const file = await (isWhole ? open(files.path(name), 'r') : open(files.partial(name), 'r+'));
+      const salt = encrypted ? await readExactly(file, SALT_AT, SALT_BYTES) : undefined;
+      return new ChunkFile(files.calls, size, file, salt && new ChunkCipher(encryptionKey, salt), isWhole);
+    };
+    return files.calls.run(opening, (late) => late.#file.close());
   }
 
   /** Whether all bytes from `start` to `end` (exclusive) can be read. */
@@ -110,11 +123,19 @@ export class ChunkFile {
     const shape = { size: this.size, encrypted: this.#cipher !== undefined };
     const position = chunkPosition(index, shape.encrypted);
     if (this.#cipher) {
-      const stored = await readExactly(this.#file, position, storedLength(shape, index));
+      const stored = await this.#calls.run(() =>
+        readExactly(this.#file, position, storedLength(shape, index)),
+      );
       return this.#cipher.decrypt(index, stored).subarray(start - base, last - base);
     }
     const part = buffer.subarray(0, last - start);
-    await readInto(this.#file, position + start - base, part);
+    let reading: Promise<void> | undefined;
+    const read = () => {
+      reading = readInto(this.#file, position + start - base, part);
+      return reading;
+    };
+    // The caller must not reuse its buffer while an overdue read can fill it. The peer has a deadline of its own.
+    await this.#calls.run(read).finally(() => reading);
     return part;
   }
 
@@ -124,11 +145,12 @@ export class ChunkFile {
       throw new PresageError('CONTENT_MISMATCH', `chunk ${index} does not match its hash`, { content });
     if (!this.#written) return;
     const stored = this.#cipher?.encrypt(index, bytes) ?? bytes;
-    await writeExactly(this.#file, chunkPosition(index, this.#cipher !== undefined), stored).catch(
-      (error) => {
+    const position = chunkPosition(index, this.#cipher !== undefined);
+    await this.#calls
+      .run(() => writeExactly(this.#file, position, stored))
+      .catch((error) => {
         throw diskError(error, 'writing a chunk');
-      },
-    );
+      });
     this.#written.add(index);
   }
 

@@ -3,6 +3,7 @@ import { type FileHandle, mkdir, open, opendir, readdir, rename, rm, stat, unlin
 import { basename, dirname, join } from 'node:path';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { type BlobHash, isBlobHash } from '../../../protocol/core/ids.ts';
+import { callsTo, type DiskCalls, isHang } from '../disks/calls.ts';
 import { DISK_FOLDERS, hasVanished } from '../disks/label.ts';
 import {
   type BlobFrame,
@@ -68,10 +69,12 @@ const namesIn = (folder: string): Promise<string[]> =>
  * - `quarantine/`: damaged blobs
  */
 export class BlobFiles {
+  readonly calls: DiskCalls;
   readonly #root: string;
 
   constructor(root: string) {
     this.#root = root;
+    this.calls = callsTo(dirname(root));
   }
 
   static async open(root: string): Promise<BlobFiles> {
@@ -101,10 +104,13 @@ export class BlobFiles {
     yield batch;
   }
 
+  /** Throws if the disk hangs. */
   exists(name: BlobName): Promise<boolean> {
-    return stat(this.path(name)).then(
-      () => true,
-      () => false,
+    return this.calls.run(() =>
+      stat(this.path(name)).then(
+        () => true,
+        () => false,
+      ),
     );
   }
 
@@ -133,7 +139,7 @@ export class BlobFiles {
   /** Renames a complete file to its final path. A file that a power failure tears fails its hashes when it is read. */
   async commit(from: string, name: BlobName): Promise<void> {
     const path = this.path(name);
-    await withFolder(path, () => rename(from, path));
+    await this.calls.run(() => withFolder(path, () => rename(from, path)));
   }
 
   /** Makes the name of a committed file durable. */
@@ -146,11 +152,13 @@ export class BlobFiles {
 
   /** Returns whether the file was there. */
   async remove(name: BlobName): Promise<boolean> {
+    const work = () => unlink(this.path(name));
     try {
-      await unlink(this.path(name));
+      await this.calls.run(work);
       return true;
     } catch (error) {
       if (isMissing(error)) return false;
+      if (isHang(error)) void this.calls.cleanUp(work);
       throw diskError(error, 'removing a blob');
     }
   }
@@ -158,9 +166,11 @@ export class BlobFiles {
   /** Deletes all partial files of a blob except `kept`. */
   async removePartial(hash: BlobHash, kept?: BlobName): Promise<void> {
     const keep = kept && fileName(kept);
-    for (const entry of await this.#entries('partial'))
-      if (entry.startsWith(hash) && entry !== keep)
-        await rm(join(this.#root, 'partial', entry), { force: true });
+    await this.calls.cleanUp(async () => {
+      for (const entry of await this.#entries('partial'))
+        if (entry.startsWith(hash) && entry !== keep)
+          await rm(join(this.#root, 'partial', entry), { force: true });
+    });
   }
 
   /** Moves a damaged file to `quarantine/`, which keeps at most `QUARANTINE_MAX` files. */

@@ -116,7 +116,7 @@ export class BlobPartials {
 
   /** Shrinks the reservation of an aborted blob to its actual disk usage. */
   async #measure(hash: BlobHash, path: string, reserved: number): Promise<void> {
-    const left = await stat(path).catch(() => undefined);
+    const left = await this.#files.calls.run(() => stat(path)).catch(() => undefined);
     const bytes = (left?.blocks ?? 0) * 512;
     this.#space.release(reserved - bytes);
     if (left) this.#idle.set(hash, bytes);

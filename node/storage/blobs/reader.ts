@@ -255,7 +255,7 @@ export class BlobReader {
 
   async #bytes(file: OpenFile, name: StoredBlob, position: number, length: number): Promise<Buffer> {
     this.#files.beforeRead(name, file, position, length);
-    const bytes = await readAt(file.fd, position, length);
+    const bytes = await readAt(this.#host.files[name.disk]!.calls, file.fd, position, length);
     if (bytes.length < length) throw new PresageError('CONTENT_MISMATCH', 'a blob file is truncated');
     return bytes;
   }

@@ -15,6 +15,7 @@ import {
 import { Extent, type FileStamp } from '../../../protocol/core/ports/extents.ts';
 import { totalLength } from '../../../protocol/core/total-length.ts';
 import { OpenFile } from '../../platform/open-file.ts';
+import type { DiskCalls } from '../disks/calls.ts';
 import type { DiskSpace } from '../disks/space.ts';
 import type { ChunkCipher, Sealing } from './cipher.ts';
 import { diskError, withFolder } from './files.ts';
@@ -24,10 +25,12 @@ import { type BlobFrame, encodeFrame, fileBytes, HEADER_BYTES } from './format.t
 const WAITING_BYTES_MAX = CHUNK_BYTES;
 
 const [openFile, readFile, writeFile] = [promisify(open), promisify(read), promisify(writev)];
+const closeFile = promisify(close);
 
 /** The parts of the store that a writer uses. */
 export interface WriterHost {
   readonly space: DiskSpace;
+  readonly calls: DiskCalls;
   readonly maxObjectBytes: number;
   readonly path: string;
   /** Commits a complete file, or discards it if the blob is already stored. Takes over the reserved bytes. */
@@ -221,7 +224,7 @@ export class Spool implements BlobWriter {
     for (let done = 0; done < length; )
       try {
         const rest = done === 0 ? pieces : [Buffer.concat(pieces).subarray(done)];
-        done += (await writeFile(fd, rest, position + done)).bytesWritten;
+        done += (await this.#host.calls.run(() => writeFile(fd, rest, position + done))).bytesWritten;
       } catch (error) {
         if (hasFreed || diskError(error, '').code !== 'STORE_FULL') throw error;
         hasFreed = true;
@@ -230,11 +233,14 @@ export class Spool implements BlobWriter {
   }
 
   async #open(): Promise<OpenFile> {
-    const { path } = this.#host;
-    const fd = await withFolder(path, () => openFile(path, 'wx+', 0o600));
+    const { path, calls } = this.#host;
+    const fd = await calls.run(
+      () => withFolder(path, () => openFile(path, 'wx+', 0o600)),
+      (late) => closeFile(late).then(() => rm(path)),
+    );
     this.#file = new OpenFile(fd, {
       load: (position, length) => this.#load(fd, position - HEADER_BYTES, length),
-      close: () => close(fd, () => undefined),
+      close: () => void calls.cleanUp(() => closeFile(fd)),
     });
     return this.#file;
   }
@@ -245,9 +251,11 @@ export class Spool implements BlobWriter {
     const base = index * CHUNK_BYTES;
     const expected = this.#chunks[index] ?? this.#hashSoFar();
     const chunk = Buffer.allocUnsafeSlow(Math.min(CHUNK_BYTES, this.#written - base));
-    const { bytesRead } = await readFile(fd, chunk, 0, chunk.length, HEADER_BYTES + base).catch((error) => {
-      throw diskError(error, 'reading a blob');
-    });
+    const { bytesRead } = await this.#host.calls
+      .run(() => readFile(fd, chunk, 0, chunk.length, HEADER_BYTES + base))
+      .catch((error) => {
+        throw diskError(error, 'reading a blob');
+      });
     if (bytesRead === chunk.length && chunkHashOf(chunk) === expected)
       return chunk.subarray(start - base, start - base + length);
     this.#failure ??= new PresageError('STORE_IO', 'a blob was damaged while it was being written');
@@ -258,7 +266,8 @@ export class Spool implements BlobWriter {
     this.#countUnsized(-this.#unsized);
     this.#host.space.release(this.#reserved);
     this.#reserved = 0;
-    await rm(this.#host.path, { force: true }).catch(() => undefined);
+    const { path, calls } = this.#host;
+    if (this.#file) await calls.cleanUp(() => rm(path, { force: true }));
     this.#file?.release();
   }
 }

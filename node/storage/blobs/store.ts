@@ -310,6 +310,7 @@ class FileBlobs implements Blobs {
     return {
       disk,
       space: this.#disks[disk]!.space,
+      calls: this.#disks[disk]!.files.calls,
       failed: (error: PresageError) => {
         this.#options.disks.report(disk, error);
         return error;
@@ -337,7 +338,7 @@ class FileBlobs implements Blobs {
     const name = { hash, size, disk, encrypted: frame.salt !== undefined };
     const before = this.has(hash) ? await this.#present(this.#entry(hash)) : undefined;
     if (before && (before.encrypted || !name.encrypted)) {
-      await rm(from, { force: true });
+      await files.calls.cleanUp(() => rm(from, { force: true }));
       space.release(reserved);
       return;
     }
@@ -352,7 +353,7 @@ class FileBlobs implements Blobs {
   /** Returns the file that is really there. The table does not know of one that was deleted by another program. */
   async #present(name: StoredBlob): Promise<StoredBlob | undefined> {
     for (const form of [name, { ...name, encrypted: true }])
-      if (await this.#disks[name.disk]!.files.exists(form)) return form;
+      if (await this.#disks[name.disk]!.files.exists(form).catch(() => false)) return form;
     return undefined;
   }
 
@@ -373,8 +374,9 @@ class FileBlobs implements Blobs {
     this.#deps.log.warn('blob is damaged or missing', { hash, code });
     this.#report();
     this.#deps.lost?.(hash);
+    const { files } = this.#disks[disk]!;
     if (code === 'CONTENT_MISMATCH')
-      await this.#serialized(hash, () => this.#disks[disk]!.files.quarantine(name));
+      await this.#serialized(hash, () => files.calls.cleanUp(() => files.quarantine(name)));
   }
 
   #forget(hash: BlobHash): StoredBlob | undefined {

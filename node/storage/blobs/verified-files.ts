@@ -16,6 +16,8 @@ const KEPT = { max: 4_096, share: 1 / 8 };
  */
 const VERIFIED_MS = 10 * 60_000;
 
+const [openFile, closeFile] = [promisify(open), promisify(close)];
+
 /** The chunks of a file that were found right while it had this stamp. */
 interface Verified {
   readonly stamp: FileStamp;
@@ -59,8 +61,11 @@ export class VerifiedFiles {
     const known = this.#current(name);
     known?.hold();
     if (known) return known;
-    const path = this.#paths[name.disk]!.path(name);
-    const fd = openIfCached(path) ?? (await promisify(open)(path, 'r'));
+    const files = this.#paths[name.disk]!;
+    const path = files.path(name);
+    const fd =
+      (files.calls.isHanging ? undefined : openIfCached(path)) ??
+      (await files.calls.run(() => openFile(path, 'r'), closeFile));
     if (!this.#open.has(name)) return this.#adopt(name, fd);
     closeSync(fd);
     return this.hold(name);
@@ -163,7 +168,8 @@ export class VerifiedFiles {
       wasReadElsewhere: () => this.#wasReadElsewhere(name),
       close: () => {
         // Closing a deleted file frees its blocks, which may wait for the disk.
-        if (this.#open.get(name) !== file) return close(fd, () => undefined);
+        if (this.#open.get(name) !== file)
+          return void this.#paths[name.disk]!.calls.cleanUp(() => closeFile(fd));
         this.#open.delete(name);
         if (file.isUnverified) this.#verified.delete(name);
         closeSync(fd);

@@ -1,5 +1,6 @@
 import type { PresageError } from '../../../protocol/core/errors.ts';
 import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
+import { type DiskCalls, isHang } from './calls.ts';
 import { DiskSpace } from './space.ts';
 
 /** Errors within a time, ms, after which a disk is given up. */
@@ -17,6 +18,8 @@ export interface DiskSupervisor {
 /** The disks of a store, by number: which one takes a new file, and which ones have failed. */
 export class DiskSet {
   readonly spaces: readonly DiskSpace[];
+  /** Simulated disks have none. */
+  readonly calls: readonly DiskCalls[];
   /** Called when a disk is given up. */
   onFailure: (disk: number) => void = () => undefined;
   readonly #supervisor: DiskSupervisor | undefined;
@@ -24,7 +27,13 @@ export class DiskSet {
   #working: readonly number[];
 
   /** `budgets`: bytes that the store may take on each disk. */
-  constructor(budgets: readonly number[], supervisor?: DiskSupervisor, working = [...budgets.keys()]) {
+  constructor(
+    budgets: readonly number[],
+    calls: readonly DiskCalls[] = [],
+    supervisor?: DiskSupervisor,
+    working = [...budgets.keys()],
+  ) {
+    this.calls = calls;
     this.spaces = budgets.map((budget) => new DiskSpace(budget));
     this.#supervisor = supervisor;
     this.#errorsAt = budgets.map(() => []);
@@ -35,11 +44,19 @@ export class DiskSet {
     return this.#working;
   }
 
+  /** The working disks that do not answer. They keep their files, and their deletions wait for them. */
+  get hanging(): readonly number[] {
+    return this.#working.filter((disk) => this.calls[disk]?.isHanging);
+  }
+
   /** Chooses a working disk for a name, in proportion to the budgets (weighted rendezvous hashing). */
   choose(name: string): number {
     const score = (disk: number): number =>
       Math.log((hash32(name, disk + 1) + 1) / 2 ** 32) / this.spaces[disk]!.budget;
-    return this.#working.reduce((best, disk) => (score(disk) > score(best) ? disk : best));
+    const answering = this.#working.filter((disk) => !this.calls[disk]?.isHanging);
+    return (answering.length > 0 ? answering : this.#working).reduce((best, disk) =>
+      score(disk) > score(best) ? disk : best,
+    );
   }
 
   /**
@@ -47,7 +64,7 @@ export class DiskSet {
    * disk keeps its files and is never given up, because it may recover.
    */
   report(disk: number, error: PresageError): boolean {
-    if (error.code !== 'STORE_IO' || NOT_OF_DISK.includes(error.data.code)) return false;
+    if (error.code !== 'STORE_IO' || isHang(error) || NOT_OF_DISK.includes(error.data.code)) return false;
     if (!this.#working.includes(disk)) return true;
     if (!this.#supervisor || this.#working.length === 1) return false;
     const now = this.#supervisor.now();

@@ -45,7 +45,9 @@ export interface EvictorHost {
   readonly random: Random;
   readonly policy: EntryPolicy;
   readonly table: EntryTable;
-  /** Returns undefined if the entry cannot be read. */
+  /** Whether the disk does not answer, so that no eviction would free anything. */
+  isHanging(): boolean;
+  /** Returns undefined if the entry cannot be read. Throws if the disk hangs. */
   read(place: EntryPlace): Promise<Entry | undefined>;
   /** Removes a row. Resolves when the policy knows of a blob that this has left unused. */
   evict(place: EntryPlace, needsDeletion: boolean): Promise<void> | undefined;
@@ -158,7 +160,7 @@ export class Evictor {
   }
 
   async #takeStep(): Promise<boolean> {
-    if (this.#isStopped) return false;
+    if (this.#isStopped || this.#host.isHanging()) return false;
     if (await this.#deleteUnused()) return true;
     // Only a segment that is completely written can be cleaned.
     if (!this.#log.oldest) await this.#flush(false);

@@ -2,6 +2,7 @@ import { coded, type PresageError } from '../../../protocol/core/errors.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Log } from '../../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import { isHang } from '../disks/calls.ts';
 import { positionAt, SEGMENT_UNITS, segmentAt, UNIT, unitAt } from './format.ts';
 import { type IndexRow, ROW_BYTES_MAX } from './index-file.ts';
 import { SEGMENT_FILE, Segment, type SegmentHome } from './segment.ts';
@@ -149,10 +150,15 @@ export class SegmentLog {
   }
 
   async remove(segment: Segment): Promise<void> {
+    let isKept = false;
     try {
       await segment.remove();
+    } catch (error) {
+      // It must still go before the newer segments, which have the deletions of its entries.
+      isKept = isHang(error);
+      throw error;
     } finally {
-      this.#segments.delete(segment.number);
+      if (!isKept) this.#segments.delete(segment.number);
       this.recount();
     }
   }

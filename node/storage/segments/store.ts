@@ -20,6 +20,7 @@ import {
 import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
+import { guarded, isHang } from '../disks/calls.ts';
 import type { DiskSet } from '../disks/disk-set.ts';
 import { BodyCodec } from './body.ts';
 import { restoreCounts, saveCounts } from './counts-file.ts';
@@ -146,7 +147,9 @@ export class SegmentStore implements Entries {
       random,
       policy,
       table: this.#table,
-      read: (place) => this.#read(place).catch(() => undefined),
+      isHanging: () => disks.hanging.includes(log.number),
+      read: (place) =>
+        this.#read(place).catch((error) => (isHang(error) ? Promise.reject(error) : undefined)),
       evict: (place, needsDeletion) => this.#remove(place, 'evicted', needsDeletion),
     };
     this.#logs[log.number] = log;
@@ -345,6 +348,10 @@ export class SegmentStore implements Entries {
     for (const log of logs) appendDeletion(log, hash);
     for (const log of logs) this.#evictSoon(log);
     await Promise.all([released, ...logs.map((log) => log.flush(true))]);
+  }
+
+  discard(key16: Key16): void {
+    for (const place of this.#table.withTag(tagOf(key16))) void this.#remove(place, 'damaged', true);
   }
 
   use(key: EntryKey): void {
@@ -563,6 +570,10 @@ export class SegmentStore implements Entries {
         if ((this.#table.isFull && !missed) || this.#isClosed) break;
       }
     } catch (error) {
+      if (isHang(error)) {
+        await sleep(this.#options.clock, LOAD_WAIT_MS);
+        return this.#isClosed ? undefined : this.#loadLog(log, missed);
+      }
       // Stop here, because older segments may contain entries that the unreadable one deletes.
       this.#options.log.error('segment cannot be read; older segments are ignored', { error });
     }
@@ -623,8 +634,10 @@ export class SegmentStore implements Entries {
   }
 }
 
-function openLog(options: SegmentStoreOptions, disk: Disk, number: number): Promise<SegmentLog> {
+function openLog(options: SegmentStoreOptions, folder: Disk, number: number): Promise<SegmentLog> {
   const { disks, policy } = options;
+  const calls = disks.calls[number];
+  const disk = calls ? guarded(folder, calls) : folder;
   return SegmentLog.open(
     { ...options, disk, number, blobOf: policy.blobOf, failed: (error) => disks.report(number, error) },
     segmentBytesFor(disks.spaces[number]!.budget),

@@ -123,6 +123,8 @@ export interface Entries {
   put(key: EntryKey, record: Uint8Array, body: Uint8Array, options?: EntryOptions): Promise<void>;
   /** Resolves when the deletion is durable. */
   delete(key: EntryKey): Promise<void>;
+  /** Removes all that `get` would read for a resource, without waiting for the disk. */
+  discard(key16: Key16): void;
   /** Counts a use of an entry. */
   use(key: EntryKey): void;
   /** Whether an entry exists and has this blob. */

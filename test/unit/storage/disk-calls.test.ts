@@ -1,0 +1,37 @@
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { DiskCalls, isHang } from '../../../node/storage/disks/calls.ts';
+
+describe('The calls to a disk', () => {
+  beforeEach(() => void vi.useFakeTimers());
+  afterEach(() => void vi.useRealTimers());
+
+  it('wait for a slow disk, however long their queue is', async () => {
+    const calls = new DiskCalls('disk', 2);
+    const slow = () => calls.run(() => new Promise((resolve) => setTimeout(resolve, 9_000, 'read')));
+    const all = Promise.all(Array.from({ length: 20 }, slow));
+    await vi.runAllTimersAsync();
+    expect(await all).toEqual(Array(20).fill('read'));
+  });
+
+  it('fail while one is overdue, and clean up when it has returned', async () => {
+    const calls = new DiskCalls('disk', 1);
+    const overdue = Promise.withResolvers<string>();
+    const done: string[] = [];
+    const note = async (what: string) => done.push(what);
+    const first = [calls.run(() => overdue.promise, note), calls.run(() => note('queued'))].map((call) =>
+      call.catch(isHang),
+    );
+    await vi.runAllTimersAsync();
+    expect(await Promise.all([...first, calls.run(() => note('refused')).catch(isHang)])).toEqual([
+      true,
+      true,
+      true,
+    ]);
+    await calls.cleanUp(() => note('closed'));
+    expect(done).toEqual([]);
+    overdue.resolve('late');
+    await vi.runAllTimersAsync();
+    await calls.run(() => note('next'));
+    expect(done).toEqual(['late', 'closed', 'next']);
+  });
+});
