@@ -8,12 +8,16 @@ import type { Disk, DiskFile } from '../../../protocol/core/ports/disk.ts';
 // need too. So only some calls to a disk run at a time. When one is overdue, the disk *hangs*: all calls fail with
 // `STORE_IO`, until those that were running have returned.
 //
-// - Such an error says nothing about the files, so nothing is dropped for it.
+// - While the disk answers promptly, each call that returns starts two waiting ones. A busy event loop learns of returns
+//   only a few times a second, so a fixed number of calls would leave the disk idle, and most responses unstored.
+// - The error of a hang says nothing about the files, so nothing is dropped for it.
 // - A call that returns late cannot overwrite a newer one, because none has begun since.
 // - Time in the queue does not count, and a stalled event loop counts as one tick.
 // - Reads from the page cache do not come here.
 
 const TICK_MS = 1_000;
+/** The first tick can come at any time, so it proves no delay. */
+const PROMPT_TICKS = 1;
 const DEADLINE_TICKS = 10;
 export const HANGS = `it has not answered for ${(DEADLINE_TICKS * TICK_MS) / 1_000} s`;
 
@@ -79,9 +83,13 @@ export class DiskCalls {
   }
 
   #ended(call: Call): void {
+    const [oldest = call] = this.#running;
     this.#running.delete(call);
-    const [next] = this.#waiting;
-    if (next && this.#waiting.delete(next)) next.start();
+    const room = oldest.ticks <= PROMPT_TICKS ? 2 : Math.max(0, this.#runningMax - this.#running.size);
+    for (const next of this.#waiting.values().take(room)) {
+      this.#waiting.delete(next);
+      next.start();
+    }
     if (this.#running.size > 0) return;
     this.#hang = undefined;
     for (const work of this.#cleanups.splice(0)) void this.cleanUp(work);

@@ -13,6 +13,24 @@ describe('The calls to a disk', () => {
     expect(await all).toEqual(Array(20).fill('read'));
   });
 
+  it.each([
+    ['drain their queue in a few turns of a busy loop', 200, [2, 4, 8, 16]],
+    ['keep their limit on a slow disk', 3_000, Array(15).fill(2)],
+  ])('%s', async (_, turnMs, expected) => {
+    const calls = new DiskCalls('disk', 2);
+    const running: (() => void)[] = [];
+    for (let left = 30; left > 0; left -= 1)
+      void calls.run(() => new Promise<void>((end) => running.push(end)));
+    const counts = [];
+    while (running.length > 0) {
+      await vi.advanceTimersByTimeAsync(turnMs);
+      counts.push(running.length);
+      for (const end of running.splice(0)) end();
+      await vi.advanceTimersByTimeAsync(0);
+    }
+    expect(counts).toEqual(expected);
+  });
+
   it('fail while one is overdue, and clean up when it has returned', async () => {
     const calls = new DiskCalls('disk', 1);
     const overdue = Promise.withResolvers<string>();
