@@ -124,10 +124,11 @@ describe.runIf(IS_LONG)('A wrong rule before real software, on two PoPs', () => 
         });
         const visitor = new Reader(HOST, way);
         if (at % 4 > 1 && program !== dnf) visitor.cookies.set('_ga', `GA1.${at}`);
-        if (at % 3 === 2) await join?.(visitor);
         return visitor;
       }),
     );
+    // WordPress keeps all sessions of a user in one record, so concurrent logins overwrite each other.
+    for (const [at, visitor] of visitors.entries()) if (at % 3 === 2) await join?.(visitor);
     const random = seededRandom(1);
     let sent = 0;
     return async (): Promise<number> => {
