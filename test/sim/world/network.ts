@@ -26,11 +26,12 @@ export interface Tampering {
   reply(protocol: string, bytes: Uint8Array, to: number, request: Uint8Array): Uint8Array | undefined;
 }
 
-/** A request for replicas that is sent to a stalled PoP. */
+/** A request for content that is sent to a stalled PoP. */
 export interface StalledCall {
   readonly from: PopId;
   /** Resolves when the stall ends. */
   readonly stall: Promise<void>;
+  readonly protocol: string;
   readonly request: Uint8Array;
   readonly signal: AbortSignal | undefined;
 }
@@ -386,8 +387,8 @@ export class ClusterNetwork {
       if (signal?.aborted) return reject(new PresageError('CANCELLED'));
       const queue = this.#queue(node, to, protocol);
       if (queue.waiting.length >= WAITING_CALLS) return reject(new PresageError('PEER_BUSY'));
-      const stall = protocol.name === 'replica' && this.#stalls.get(peer);
-      if (stall) this.#tap.calledStalled?.({ from: node.pop, stall, request, signal });
+      const stall = CONTENT_PROTOCOLS.includes(protocol.name) && this.#stalls.get(peer);
+      if (stall) this.#tap.calledStalled?.({ from: node.pop, stall, protocol: protocol.id, request, signal });
       let begun = false;
       let settled = false;
       const settle = (act: () => void) => {

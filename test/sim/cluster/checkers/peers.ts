@@ -2,6 +2,7 @@ import { codeOf } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
 import { FAILURES_MAX, SKIP_MS } from '../../../../protocol/replication/breakers.ts';
 import { REPLICA_PROTOCOL } from '../../../../protocol/replication/messages.ts';
+import { PARENT_PROTOCOL } from '../../../../protocol/replication/parent-messages.ts';
 import type { StalledCall } from '../../world/network.ts';
 import type { SimulatedPop } from '../../world/pop.ts';
 import type { Draw, Fault } from '../draw.ts';
@@ -23,6 +24,14 @@ const DELAYING: readonly Fault[] = [
 const DELAY_MS = 4_000;
 /** Trips to or from the origin that a client may wait for, because purges make both PoPs repeat their requests. */
 const ORIGIN_TRIPS = 16;
+
+/** Whether a call asks a peer to fetch as a parent. */
+function isFetch(protocol: string, request: Uint8Array): boolean {
+  if (protocol === PARENT_PROTOCOL.id) return PARENT_PROTOCOL.request.decode(request).request !== undefined;
+  if (protocol !== REPLICA_PROTOCOL.id) return false;
+  const [first] = REPLICA_PROTOCOL.request.decode(request);
+  return !!first?.fetchOnBehalf || (first?.purpose === 'relay' && !first.arriving);
+}
 
 /** Checks that a stalled peer delays clients only briefly and is then skipped, and that no call slot leaks. */
 export class PeerChecker implements Checker {
@@ -47,11 +56,10 @@ export class PeerChecker implements Checker {
     this.#timeouts.delete(id);
   }
 
-  calledStalled({ from, stall, request, signal }: StalledCall): void {
+  calledStalled({ from, stall, protocol, request, signal }: StalledCall): void {
     // On a bad network, a reply from before the stall can arrive much later and count as a success.
     if (this.#drawn.faults.has('network')) return;
-    const [first] = REPLICA_PROTOCOL.request.decode(request);
-    if (!first?.fetchOnBehalf && (first?.purpose !== 'relay' || first.arriving)) return;
+    if (!isFetch(protocol, request)) return;
     if (stall !== this.#stall) this.#timeouts.clear();
     this.#stall = stall;
     const timeouts = this.#timeouts.get(from) ?? [];
