@@ -72,6 +72,9 @@ interface Scheduled extends Due {
 }
 
 const freshOnArrivalMs = (stored: StoredResponse): number => -stored.stalenessMs(stored.replica.receivedAt);
+/** Returns when a refresh starts. After the clock was set back, a response may be stale now, and yet fresh later. */
+const dueAtOf = (stored: StoredResponse, leadMs: number, now: number): number =>
+  now - stored.stalenessMs(now) - leadMs;
 
 /** Schedules and runs the refreshes of this PoP. */
 export class Refresher {
@@ -139,7 +142,7 @@ export class Refresher {
     if (!isExpectedWithin || !this.#context.options.makesBackgroundRequests) return;
     const { key, key16, variant } = stored.replica;
     const now = demand.now();
-    const dueAt = now - stored.stalenessMs(now) - leadMs;
+    const dueAt = dueAtOf(stored, leadMs, now);
     const id = key16 + variant;
     const present = this.#scheduled.get(id);
     if (present?.dueAt === dueAt) {
@@ -250,7 +253,7 @@ export class Refresher {
     if (!stored || !leadMs || site?.id !== stored.replica.site || !audience.allowsSelf(site))
       return undefined;
     const now = deps.demand.now();
-    if (stored.fresh(now + leadMs + earlyMs)) {
+    if (dueAtOf(stored, leadMs, now) - earlyMs > now) {
       // A client or a peer has renewed the response in the meantime.
       this.#schedule(stored);
       return undefined;

@@ -60,6 +60,19 @@ describe('Refresh before expiry', () => {
     expect(origin.seen.map(({ headers }) => headers['if-none-match'])).toEqual([undefined, '"one"', '"one"']);
   });
 
+  it('refreshes a response that a corrected clock has left in the near future', async () => {
+    const clock = new StepClock();
+    let backMs = 0;
+    const demand = demandClock({ now: () => clock.now() - backMs });
+    let checks = 0;
+    const { counted } = await start({ clock, demand, isExpectedWithin: () => ++checks < 10 });
+    await clock.advance(DUE_MS - 5_000);
+    backMs = DUE_MS + 10_000;
+    await clock.advance(5_000);
+    expect(checks).toBe(1);
+    await counted('unchanged');
+  });
+
   it('spreads the refreshes of responses that expire together, and repeats none', async () => {
     const { clock, under, origin, counted } = await start();
     for (let file = 1; file < 50; file += 1) {
