@@ -9,9 +9,8 @@ import { Operations } from './scenario.ts';
 
 afterEach(() => void vi.restoreAllMocks());
 
-it('a cluster outlives its machines', async () => {
-  for (const seed of IS_LONG ? seedsInTurn(200, 10) : [1, 2])
-    expect(reportOf({ seed }, await new Operations({ seed }).run())).toBe('');
+it.each(IS_LONG ? seedsInTurn(200, 10) : [1, 2])('a cluster outlives its machines: seed %i', async (seed) => {
+  expect(reportOf({ seed }, await new Operations({ seed }).run())).toBe('');
 });
 
 it('a PoP that has diverged sets no timer for join requests, which it never sends', async () => {

@@ -6,6 +6,8 @@ import { IS_LONG } from '../../support/programs.ts';
 
 const HOST = 'files.example';
 const SWEPT = 800;
+/** Several, because the parent of a file has it without a copy. */
+const POPULAR = 8;
 
 it.runIf(IS_LONG)(
   'copies a popular file, but nothing that one client has swept',
@@ -28,11 +30,12 @@ it.runIf(IS_LONG)(
     };
 
     for (let file = 0; file < SWEPT; file += 1) await get(`/swept/${file}`);
+    let requests = 0;
     for (const pop of others) {
       // This copy also shows that the summaries of the sweep have arrived.
-      await until('the popular file is copied', async () => {
-        await get('/popular');
-        return (await copiesAt(pop, '/popular')) === 1;
+      await until('a popular file is copied', async () => {
+        await get(`/popular/${requests++ % POPULAR}`);
+        return (await copiesAt(pop, '/popular/')) > 0;
       });
       expect(await copiesAt(pop, '/swept/')).toBe(0);
     }
