@@ -77,6 +77,8 @@ export async function untilCopied(pops: readonly Daemon[], urls: readonly string
       const { steps } = await pop.rpc<Result<'explain'>>('explain', { resource });
       if (steps.some(({ step, code }) => step === 'transfer' && (code === null || code === 'left-to-client')))
         return true;
+      // A parent has fetched it for the replica of another PoP, without a transfer of its own.
+      if (steps.some(({ step, facts }) => step === 'serving' && facts.source === 'plan')) return true;
       throw new Error(JSON.stringify(steps));
     });
 }
