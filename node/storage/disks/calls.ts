@@ -85,8 +85,10 @@ export class DiskCalls {
   #ended(call: Call): void {
     const [oldest = call] = this.#running;
     this.#running.delete(call);
-    const room = oldest.ticks <= PROMPT_TICKS ? 2 : Math.max(0, this.#runningMax - this.#running.size);
-    for (const next of this.#waiting.values().take(room)) {
+    let room = oldest.ticks <= PROMPT_TICKS ? 2 : this.#runningMax - this.#running.size;
+    for (const next of this.#waiting) {
+      if (room <= 0) break;
+      room -= 1;
       this.#waiting.delete(next);
       next.start();
     }
