@@ -4,7 +4,6 @@ import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { commonVariant, isParticular } from '../../../protocol/core/replica.ts';
 import type { Discarded } from '../../../protocol/replication/parent-messages.ts';
-import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -36,6 +35,7 @@ import { mayServeCommon, variantFor } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import { variantOf } from '../semantics/vary.ts';
 import type { MarkerKeeper } from './markers.ts';
+import { joinBriefly, type PersonalWaiter } from './personal-wait.ts';
 
 // A fill has one outcome, but its collapsed requests differ in headers, ranges and time of arrival. This file decides
 // for each request whether it may use the outcome. If not, `misses.ts` makes another attempt.
@@ -64,8 +64,7 @@ export const OBTAINED = {
 type BodyLock = Lock<Fill | 'broken'>;
 
 /** A request that needs a fetch or a revalidation, and what its attempts have shown. */
-export interface Miss {
-  readonly exchange: Exchange;
+export interface Miss extends PersonalWaiter {
   readonly why: Forwarded;
   /** Whether the request has already waited for the miss rate of its network. */
   readonly isDelayed: boolean;
@@ -82,8 +81,6 @@ export interface Miss {
   askPeers: boolean;
   /** Whether the request needs its own fetch, because the one that it has waited for had no response for it. */
   uncollapsed: boolean;
-  /** End of the one interval for which a personal request waits, monotonic ms. */
-  waitsUntil?: number;
   /** The lock of a slow body that has let this request go. Its own response may release the others. */
   bodyLock?: BodyLock;
   /** Set once the response to the request without cookies has been discarded. */
@@ -341,10 +338,9 @@ export class Outcomes {
       void body.arrived().then((isWhole) => lock.release(isWhole ? fill : 'broken'));
     this.#bodyLocks.set(fill, lock);
     const isPersonal = request.lane === 'personal';
-    const turn = lock.join({ isCacheable: !isPersonal, signal: permit.signal });
-    const leftMs =
-      isPersonal && miss.waitsUntil ? Math.max(0, miss.waitsUntil - clock.monotonic()) : undefined;
-    const first = await (leftMs === undefined ? turn : atMost(clock, leftMs, turn));
+    const first = await (isPersonal
+      ? joinBriefly(this.#context, miss, lock)
+      : lock.join({ isCacheable: true, signal: permit.signal }));
     permit.signal.throwIfAborted();
     if (!first) {
       miss.uncollapsed = true;

@@ -1,6 +1,5 @@
 import { BriefMap } from '../../../protocol/core/brief-map.ts';
 import { isFailure } from '../../../protocol/core/origin-statuses.ts';
-import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { ABANDONED } from '../admission/quotas.ts';
 import type { HedgedPull } from '../cache/cluster.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -15,6 +14,7 @@ import { Cancellation } from '../messages/cancellation.ts';
 import { queueOf } from './crossings.ts';
 import type { Miss } from './outcomes.ts';
 import { type Left, type Pass, type PassParts, PassSender } from './pass-sender.ts';
+import { joinBriefly } from './personal-wait.ts';
 
 // The personal lane. A request that may not fill the cache is *passed* to the origin, whole and from this PoP, with its own
 // conditions and range. So is an anonymous one for a URL that is known to be unshareable.
@@ -58,7 +58,7 @@ export class Passes {
     if (!fill && !lock) return this.#pass({ miss, sent, queue, isSolitary, ...this.#take(name, miss) });
     if (miss.isBackground) return undefined;
     unawaited?.abort(ABANDONED);
-    const left = fill ?? (lock && (await this.#wait(miss, lock)));
+    const left = fill ?? (lock && (await joinBriefly(this.#context, miss, lock)));
     miss.uncollapsed = left === undefined || left === 'nothing';
     if (typeof left !== 'object') return undefined;
     left.waiters.add(permit);
@@ -66,7 +66,7 @@ export class Passes {
     left.waiters.unawaited.abort(ABANDONED);
     const taken = left.result
       ? undefined
-      : this.#wait(miss, left.lock).then((first) => first && fills.move(permit, left, first));
+      : joinBriefly(this.#context, miss, left.lock).then((first) => first && fills.move(permit, left, first));
     return outcomes.replyOf(
       miss,
       fillFor('client', sharedRequest(this.#context, exchange)),
@@ -86,13 +86,6 @@ export class Passes {
       lock.release(left);
     };
     return { leave, unawaited };
-  }
-
-  #wait<Result>(miss: Miss, lock: Lock<Result>): Promise<Result | undefined> {
-    const { clock } = this.#context.deps;
-    miss.waitsUntil ??= clock.monotonic() + this.#context.options.collapseTimeoutMs;
-    const joined = lock.join({ isCacheable: false, signal: miss.exchange.permit.signal });
-    return atMost(clock, Math.max(0, miss.waitsUntil - clock.monotonic()), joined);
   }
 
   async #pass(pass: Pass): Promise<Reply | undefined> {
