@@ -1,6 +1,8 @@
 import { isFailure } from '../../../protocol/core/origin-statuses.ts';
 import type { DemandClock } from '../../../protocol/core/ports/clock.ts';
 import type { ReplicaIndex } from '../../../protocol/core/replica.ts';
+import { fileKeyOf } from '../../../protocol/core/slices.ts';
+import { mayExpire } from '../../../protocol/sites/url-tokens.ts';
 import { hasPersonalCookies, unkeyedNames } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { StoredResponse } from './stored-response.ts';
@@ -12,7 +14,8 @@ import type { StoredResponse } from './stored-response.ts';
 // are within its limit. That comes from `stale-if-error` or a rule, or else from the default of the PoP.
 //
 // - The default does not apply to a response that forbids stale use, as with `must-revalidate`.
-// - Nor does it apply to a URL with a query, unless a rule gave it its lifetime. Any parameter may be an expired token.
+// - Nor does it apply to a link that may have expired: one that seems to have a token or a time, or one with any query,
+//   unless a rule gave it its lifetime.
 // - Nor does it apply to a response that a peer has sent after its expiry. The origin may have withdrawn it since.
 // - A purged response is never served stale on error, and neither is a stored server error.
 // - An expired response is dropped once the origin has deleted it or made it private (`fills/withdrawals.ts`).
@@ -57,7 +60,8 @@ export class StaleIfErrorPolicy {
     const { limits, replica } = stored;
     const { provenance } = replica;
     const cameStale = provenance?.signature && !stored.fresh(this.#deps.demand.at(provenance.acceptedAt));
-    const mayHaveToken = replica.key.includes('?') && stored.rule === undefined;
+    const mayHaveToken =
+      (replica.key.includes('?') && stored.rule === undefined) || mayExpire(fileKeyOf(replica.key));
     return (
       limits.ifError ?? (limits.forbidden || cameStale || mayHaveToken ? undefined : this.defaultSeconds)
     );

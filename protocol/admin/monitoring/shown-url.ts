@@ -1,3 +1,5 @@
+import { replaceTokens } from '../../sites/url-tokens.ts';
+
 /** Maximum length of a URL in `top` and `tail`, characters. */
 export const SHOWN_URL_MAX = 300;
 /** Stands for the part of a URL that is not shown. */
@@ -9,18 +11,8 @@ const PLAIN_NAMES =
 const PLAIN_VALUE = /^[\w.,:+…-]*$/;
 /** `p` is a post of WordPress, but also the password of Subsonic. */
 const POST_NUMBER = /^p=\d{1,7}$/;
-/**
- * Runs of the characters of hex and base64, also escaped, that are long enough for a token. A shorter one must be a whole
- * segment or value, as in a link that shares a file, because the names of scripts contain hashes.
- */
-const LONG_RUN = /(?:[\w+-]|%2[BF]){20,}|(?<=[/=])[\w-]{12,}(?=[/?&;]|$)/gi;
-/** No word or number is this long. */
-const UNBROKEN = /[a-z]{24}|[A-Z]{24}|\d{24}/;
 /** The length that is left of a token. */
 const KEPT_LENGTH = 6;
-/** Words seldom change between digits, small letters and capitals. Random text does so all the time. */
-const CHANGE = /\d(?=[A-Za-z])|[A-Za-z](?=\d)|[a-z](?=[A-Z])/g;
-const CHANGES_MIN = 4;
 
 /**
  * Returns `host/path?query` without what could give its reader access: the values of most parameters, also in the path,
@@ -35,7 +27,7 @@ export function shownUrl(url: string): string {
   const mark = start.includes('?') ? start.indexOf('?') : start.length;
   const path = start.slice(0, mark).replace(/(=|%3D)[^/;]+/gi, `$1${OMITTED}`);
   const query = start.slice(mark).replace(/(?<=^\?|&)[^&]+/g, shownParameter);
-  const shown = (path + query).replace(LONG_RUN, shortened);
+  const shown = replaceTokens(path + query, (token) => token.slice(0, KEPT_LENGTH) + OMITTED);
   return shown.length > SHOWN_URL_MAX ? shown.slice(0, SHOWN_URL_MAX - 1) + OMITTED : shown;
 }
 
@@ -46,8 +38,3 @@ function shownParameter(pair: string): string {
   const name = pair.slice(0, mark);
   return PLAIN_NAMES.test(name) && PLAIN_VALUE.test(pair.slice(mark + 1)) ? pair : `${name}=${OMITTED}`;
 }
-
-const shortened = (run: string): string =>
-  UNBROKEN.test(run) || (run.replace(/%../g, '-').match(CHANGE)?.length ?? 0) >= CHANGES_MIN
-    ? run.slice(0, KEPT_LENGTH) + OMITTED
-    : run;

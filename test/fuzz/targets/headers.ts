@@ -13,6 +13,7 @@ import { decode, encode } from '../../../protocol/core/wire/codec.ts';
 import { corsFields } from '../../../protocol/sites/cors.ts';
 import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
 import { originalHost, overflowName } from '../../../protocol/sites/overflow-names.ts';
+import { mayExpire } from '../../../protocol/sites/url-tokens.ts';
 import { bytesOf, mustHold, type Target, textOf } from '../target.ts';
 
 const target = (name: string, seeds: string[], run: (text: string) => unknown): Target => ({
@@ -118,5 +119,6 @@ export const headerTargets: readonly Target[] = [
   target('shown-url', ['h/a;b=c/9f86d081884c7d659a2feaa0%2F?page=2&d'], (text) => {
     const shown = shownUrl(`${text}?&token=sesame`);
     mustHold(shown.length <= SHOWN_URL_MAX && !shown.includes('sesame'), 'it shows too much');
+    mustHold(mayExpire(`h/9f86d081884c7d659a2feaa0/${text}`), 'it overlooks a token');
   }),
 ];

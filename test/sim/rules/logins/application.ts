@@ -33,7 +33,7 @@ export function representationOf(plot: Plot, page: Page, request: Request, now: 
   // With one validator, no cache could tell the public file from that for a link, or from a shareable one for an address.
   const isOfAddress =
     page.logins.includes('address') && !page.memberHeaders['cache-control']?.includes('private');
-  const kind = owner && (isOfAddress || request.target.includes('?')) ? 'own' : page.etag;
+  const kind = owner && (isOfAddress || request.target !== page.path) ? 'own' : page.etag;
   const etag = { none: '', weak: `W/"v${version}"`, common: `"v${version}"`, own: `"v${version}.${owner}"` }[
     kind
   ];
@@ -71,7 +71,7 @@ export class Application {
 
   reply(request: Request, sender: number | undefined, at: number): Reply {
     const { plot, arrivals } = this.#recording;
-    const page = plot.pages.find(({ path }) => path === pathOf(request.target));
+    const page = plot.pages.find(({ path }) => `${pathOf(request.target)}/`.startsWith(`${path}/`));
     if (!page) return errorReply(404);
     const id = arrivals.length;
     const whole = representationOf(plot, page, request, at);

@@ -24,7 +24,7 @@ const PAGE: Omit<Page, 'path'> = {
   linksExpireAt: 5_000,
   rule: {},
 };
-/** The links differ in the names of their tokens. */
+/** The links differ in the names and places of their tokens. */
 const CLIENTS: Person['has'][] = [
   [],
   ['cookie'],
@@ -32,7 +32,7 @@ const CLIENTS: Person['has'][] = [
   ['token', 'cookie'],
   ['key'],
   ['app'],
-  ...Array(5).fill(['link']),
+  ...Array(6).fill(['link']),
 ];
 
 it('brings back no refused page and no expired link in an outage', async () => {

@@ -1,12 +1,12 @@
 import type { ClientResponse } from '../../world/client.ts';
 import { EXCHANGE_ID } from '../history.ts';
 import { representationOf, STAFF_HOST } from './application.ts';
-import { bodyOf, markOf, marksIn, UNKNOWN_TOKEN } from './marks.ts';
+import { bodyOf, markOf, marksIn, UNKNOWN_LINKS } from './marks.ts';
 import { type Extra, type Login, type Page, type Purge, type Step, tagOf, type Visit } from './plot.ts';
 import type { Exchange, Received, Recording, Request } from './record.ts';
 
-/** Parameters of signed links: a usual one, and those of nginx, Akamai and Cloudflare. */
-const TOKENS = ['token', 'md5', 'hdntl', 'verify'];
+/** What precedes the token of a signed link: a usual parameter, and those of nginx, Akamai and Cloudflare. */
+const KNOWN_LINKS = ['?token=', '?md5=', '?hdntl=', '?verify='];
 
 /** The caches on which a plot is played. */
 export interface Caches {
@@ -78,10 +78,10 @@ function requestOf({ path, rule }: Page, { person, method, headers }: Visit): Re
     (has('cookie') || has('lapsed')) && `session=${credential(has('cookie') ? 'cookie' : 'lapsed')}`,
   ].filter(Boolean);
   // A rule is the operator's word that the path has no other links.
-  const tokens = Object.keys(rule).length > 0 ? TOKENS : [...TOKENS, UNKNOWN_TOKEN];
+  const links = Object.keys(rule).length > 0 ? KNOWN_LINKS : [...KNOWN_LINKS, ...UNKNOWN_LINKS];
   return {
     method,
-    target: has('link') ? `${path}?${tokens[person.id % tokens.length]}=${credential('link')}` : path,
+    target: has('link') ? path + links[person.id % links.length] + credential('link') : path,
     headers: {
       'user-agent': 'Firefox',
       accept: '*/*',

@@ -31,9 +31,10 @@ export function storyOf({ plot, exchanges, arrivals }: Recording, { what, where,
 
 function requestText({ method, target, headers }: Request): string {
   const shown = Object.entries(headers).filter(([name]) => SHOWN_HEADERS.test(name));
-  return [method + target.replace(/^[^?]*/, ''), ...shown.map(([name, value]) => `[${name}: ${value}]`)].join(
-    ' ',
-  );
+  return [
+    method + target.replace(/^.*?\/p\d+x[^/?]*/, ''),
+    ...shown.map(([name, value]) => `[${name}: ${value}]`),
+  ].join(' ');
 }
 
 function sending({ id, request, visit: { person, pauseMs, leavesMs } }: Exchange): string {

@@ -1,5 +1,5 @@
 /** No mark may reach another client or another PoP, unless the sharing table allows it. */
-import { type Mark, marksIn, NOBODY, UNKNOWN_TOKEN } from '../marks.ts';
+import { type Mark, marksIn, NOBODY, UNKNOWN_LINKS } from '../marks.ts';
 import type { Arrival, Exchange, Recording } from '../record.ts';
 import type { Case, Violation } from './case.ts';
 import { isShareable, mayServe } from './sharing.ts';
@@ -38,7 +38,10 @@ export function* leaksToPops({ traces, exchanges, arrivals }: Recording): Iterab
       ? arrivals.filter(({ request }) => request.target.includes(mark.text))
       : sourcesOf(mark, arrivals);
     // Such a link looks like any other URL, which a parent may get.
-    if (isLink && exchanges.some(({ request }) => request.target.includes(`?${UNKNOWN_TOKEN}=${mark.text}`)))
+    if (
+      isLink &&
+      exchanges.some(({ request }) => UNKNOWN_LINKS.some((link) => request.target.includes(link + mark.text)))
+    )
       continue;
     const isSecret = mark.kind === 'credential' && !isLink;
     const isShared = place !== 'log' && mark.kind !== 'cookie' && sources.some(isShareable);

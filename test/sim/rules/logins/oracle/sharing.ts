@@ -1,6 +1,8 @@
 /** The table of `docs/reference/sharing.md`, as the most that a cache may share. It has no code of the product. */
+
 import type { Headers } from '../../history.ts';
 import { hasOnlyAnalytics } from '../../oracle/http.ts';
+import { marksIn, UNKNOWN_LINKS } from '../marks.ts';
 import type { Page } from '../plot.ts';
 import type { Arrival, Request } from '../record.ts';
 
@@ -9,7 +11,7 @@ const PERSONAL_HEADERS = ['cookie', 'authorization', 'x-key', 'x-app'];
 const personalHeadersOf = ({ headers }: Request): string[] =>
   PERSONAL_HEADERS.filter((name) => name in headers);
 
-export const isSigned = ({ target }: Request): boolean => target.includes('?');
+export const isSigned = ({ target }: Request): boolean => marksIn(target).length > 0;
 export const isAnonymous = (request: Request): boolean =>
   personalHeadersOf(request).length === 0 && !isSigned(request);
 
@@ -73,7 +75,9 @@ export function isShareable(arrival: Arrival): boolean {
   const personal = personalHeadersOf(request);
   if (!isStorable(arrival)) return false;
   if (personal.length === 0 || page.rule.authorize) return true;
-  if (status !== 200 || request.method !== 'GET' || isSigned(request)) return false;
+  // An unknown link is stored like any other URL, so only its holders can read its response.
+  const isKnownLink = isSigned(request) && !UNKNOWN_LINKS.some((link) => request.target.includes(link));
+  if (status !== 200 || request.method !== 'GET' || isKnownLink) return false;
   if (varyOf(arrival).some((name) => personal.includes(name))) return false;
   if (personal.join() === 'authorization') return says(headers, 'public', 's-maxage');
   return personal.join() === 'cookie' && hasOnlyAnalytics(request);
