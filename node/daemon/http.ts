@@ -129,7 +129,7 @@ export async function openHttp(
  */
 export async function serveUntilQuiet(edge: Edge, graceMs: number, clock: Clock): Promise<void> {
   const end = clock.monotonic() + graceMs;
-  await edge.children?.close(graceMs);
+  await edge.closeForPeers(graceMs);
   while (clock.monotonic() < end) {
     edge.retireConnections();
     for (const until = Math.min(end, clock.monotonic() + QUIET.withinMs); clock.monotonic() < until; ) {

@@ -87,7 +87,7 @@ export function servePeers(
     const site = sites.ofHost(hostName(host));
     return site && audience.allows(site, from) ? edge.core.context.repeated.usualAt(host) : undefined;
   });
-  serveReplicas({
+  edge.replicaServer = serveReplicas({
     index,
     blobs,
     streams,

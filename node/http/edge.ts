@@ -5,6 +5,7 @@ import type { SiteId } from '../../protocol/core/ids.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
 import type { ListenerSpec } from '../config/listeners.ts';
 import type { Endpoint } from '../config/units.ts';
+import type { ReplicaServer } from '../p2p/replication/server.ts';
 import { clientCountries } from '../platform/geoip.ts';
 import type { ChallengeResponse } from './admission/acme-challenge.ts';
 import { Admission, type Purger } from './admission/admission.ts';
@@ -75,6 +76,7 @@ export class Edge {
   purger: Purger | undefined;
   /** The responses that this PoP sends as a parent. */
   children: Children | undefined;
+  replicaServer: ReplicaServer | undefined;
   /** Can be replaced by threads before the first address is opened. */
   listeners: ListenerGroup;
   readonly core: EdgeCore;
@@ -240,6 +242,11 @@ export class Edge {
       .map(({ resolved }) => resolved.site.id);
   }
 
+  /** Gives the bodies that the clients of other PoPs are reading from this one `graceMs` to finish, and begins no more. */
+  async closeForPeers(graceMs: number): Promise<void> {
+    await Promise.all([this.children?.close(graceMs), this.replicaServer?.close(graceMs)]);
+  }
+
   /** Stops listening. Aborts and logs the responses that do not finish within `graceMs`. */
   async close(graceMs = 0): Promise<void> {
     const { log } = this.core.context.deps;
@@ -259,7 +266,7 @@ export class Edge {
     this.core.context.background.close();
     this.refresher.close();
     this.#ahead.prefetcher.close();
-    await Promise.all([this.listeners.close(graceMs, onCut), this.children?.close(graceMs)]);
+    await Promise.all([this.listeners.close(graceMs, onCut), this.closeForPeers(graceMs)]);
     await this.checks.shadowMode.close();
     await this.fills.written();
   }

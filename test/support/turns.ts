@@ -46,6 +46,7 @@ export const SLOW_FILES: readonly string[] = [
   'operator',
   'interrupted-orders',
   'slow-peer',
+  'maintenance/sources',
 ].map((name) => `test/system/${name}.test.ts`);
 const SLOW_FILES_PER_TURN = 4;
 

@@ -29,9 +29,9 @@ export class Receivers {
    * Waits until a PoP can be added for a slice behind the same PoP as for the last one. If the order of a chain changed
    * from slice to slice, some links would carry two slices while others are idle.
    */
-  async turn({ key, key16, content }: Content, pop: PopId): Promise<void> {
-    const predecessor = this.#predecessors.get(pop + fileKeyOf(key));
-    const isNext = () => !predecessor || this.#contents.get(key16 + content)?.has(predecessor);
+  async turn(slice: Content, pop: PopId): Promise<void> {
+    const predecessor = this.#predecessors.get(pop + fileKeyOf(slice.key));
+    const isNext = () => !predecessor || this.has(slice, predecessor);
     if (isNext()) return;
     const { promise, resolve } = Promise.withResolvers<void>();
     const check = () => isNext() && resolve();
@@ -40,6 +40,10 @@ export class Receivers {
     await promise;
     this.#waiting.delete(check);
     cancel();
+  }
+
+  has({ key16, content }: Content, pop: PopId): boolean {
+    return this.#contents.get(key16 + content)?.has(pop) === true;
   }
 
   /** Adds a PoP and returns the last ones that were added before. */

@@ -12,6 +12,7 @@ import type { Clock, DemandClock } from '../../../protocol/core/ports/clock.ts';
 import type { Streams } from '../../../protocol/core/ports/streams.ts';
 import { NO_TRACER, type SpanOptions, type Tracer } from '../../../protocol/core/ports/tracer.ts';
 import type { Transfers } from '../../../protocol/core/ports/transfers.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import { newestReplica, type Replica, type ReplicaIndex } from '../../../protocol/core/replica.ts';
 import { fileKeyOf, type Slice, sliceOf } from '../../../protocol/core/slices.ts';
 import {
@@ -37,6 +38,8 @@ import type { ReplicaSigner } from './signer.ts';
 
 /** Number of replicas that are read concurrently at the start of a reply, before their sizes are known. */
 const FIRST_READS = 8;
+/** Interval at which a stopping PoP checks whether its transfers have ended, real ms. */
+const CLOSING_MS = 100;
 
 export interface ReplicaServerDeps {
   readonly index: ReplicaIndex;
@@ -85,18 +88,34 @@ type UnsignedOffer = Omit<OfferedReplica, 'signature'> & { readonly replica: Rep
 
 interface Context extends ReplicaServerDeps {
   readonly receivers: Receivers;
+  isClosing: boolean;
+}
+
+export interface ReplicaServer {
+  /** Begins no further transfers, and gives the others `graceMs` to finish. The origin may no longer have their bytes. */
+  close(graceMs: number): Promise<void>;
 }
 
 /**
  * Handles requests of peers for replicas and names. Only valid replicas are offered, and only to PoPs that their site
  * allows.
  */
-export function serveReplicas(given: ReplicaServerDeps): void {
-  const deps = { ...given, receivers: new Receivers(given.clock) };
+export function serveReplicas(given: ReplicaServerDeps): ReplicaServer {
+  const { clock, transfers } = given;
+  const deps = { ...given, receivers: new Receivers(clock), isClosing: false };
   deps.streams.handle(REPLICA_PROTOCOL, (from, requests, signal) =>
     offerReplicas(deps, { from, signal }, requests),
   );
   deps.streams.handle(NAME_PROTOCOL, (from, keys) => offerNames(deps, from, keys));
+  return {
+    async close(graceMs) {
+      deps.isClosing = true;
+      const end = clock.monotonic() + graceMs;
+      // A thread that has died has no transfers.
+      while (clock.monotonic() < end && (await transfers.receivers().catch(() => 0)) > 0)
+        await sleep(clock, CLOSING_MS);
+    },
+  };
 }
 
 /** Offers replicas until the reply is full. A refused request does not affect the rest of the batch. */
@@ -179,9 +198,14 @@ async function offerReplica(
   return { sentAt: deps.demand.now(), replica, chunks, body, receivers: [] };
 }
 
-/** Permits a peer to fetch a blob in chunks. */
-function offerContent(deps: Context, from: PopId, { replica, chunks }: OfferedContent): UnsignedOffer {
+/** Permits a peer to fetch a blob in chunks. A stopping PoP only renews such permits. */
+function offerContent(
+  deps: Context,
+  from: PopId,
+  { replica, chunks }: OfferedContent,
+): UnsignedOffer | undefined {
   allowedSite(deps, from, replica.site);
+  if (deps.isClosing && !deps.receivers.has(replica, from)) return undefined;
   const { content } = replica;
   const receivers = deps.receivers.add(replica, from);
   return {

@@ -33,6 +33,7 @@ const STRANGER = 'stranger' as PopId;
 const ARRIVING = 'films.example/arriving' as ResourceKey;
 const BODY = Buffer.alloc(2 * CHUNK_BYTES, 'private film ');
 
+let server: ReturnType<typeof serveReplicas>;
 let directory: string;
 let blobs: Blobs;
 let obtained: string[];
@@ -94,7 +95,7 @@ beforeEach(async () => {
   const handlers = new Map<string, (from: PopId, input: Uint8Array) => Promise<Uint8Array>>();
   ask = async (from, protocol, request) => handlers.get(protocol)!(from, request);
   const sites = new Sites({ sites: [site, OPEN, ELSEWHERE] });
-  serveReplicas({
+  server = serveReplicas({
     index,
     blobs,
     transfers: {
@@ -165,6 +166,13 @@ describe('serveReplicas', () => {
     expect(
       NAME_PROTOCOL.reply.decode(await ask(FRIEND, 'name', NAME_PROTOCOL.request.encode([key16]))),
     ).toEqual([[key16, KEY]]);
+  });
+
+  it('only renews the permits of transfers while it stops', async () => {
+    await request(FRIEND, newest);
+    await server.close(0);
+    expect(await request(FRIEND, newest)).toMatchObject([{ replica: { key: KEY } }]);
+    expect(await request(OTHER_FRIEND, newest)).toEqual([undefined]);
   });
 
   it('lists the other PoPs that are fetching the blob', async () => {

@@ -37,7 +37,7 @@ const STRAGGLERS_MS = 300_000;
 interface Needs extends DeliveryNeeds {
   readonly actors: Pick<Actors, 'notices' | 'replicator' | 'router'>;
   readonly routing: { readonly current: Routing };
-  readonly edge: Pick<Edge, 'retireConnections' | 'unfinished'>;
+  readonly edge: Pick<Edge, 'retireConnections' | 'unfinished' | 'children'>;
   readonly network: Network | undefined;
   readonly sites: Sites;
   readonly transfers: Transfers;
@@ -231,7 +231,8 @@ async function finish(
       (reply) => ({ type: 'status', key16: undefined, reply }),
       ASK_MS,
     );
-    const transfers = replicator.active + (await daemon.transfers.receivers());
+    const transfers =
+      replicator.active + (await daemon.transfers.receivers()) + (edge.children?.unfinished ?? 0);
     const responses = await edge.unfinished();
     const finished = responses + transfers === 0;
     if (finished || !(await keepWaiting())) return { stragglers, finished, responses, transfers };

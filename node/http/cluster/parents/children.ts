@@ -73,6 +73,11 @@ export class Children {
     this.#harmless = harmlessHeaders(deps.context.options.harmlessHeaders);
   }
 
+  /** The number of responses in progress. */
+  get unfinished(): number {
+    return this.#open.size;
+  }
+
   /** Refuses further requests, and gives the others `graceMs` to finish. No other source could continue an export. */
   async close(graceMs: number): Promise<void> {
     this.#isClosing = true;
