@@ -17,13 +17,22 @@ export class LastRequests {
     this.#counts = new Uint8Array(capacity);
   }
 
-  /** Records requests. They may be older than known ones, because other PoPs report theirs late. */
-  add(resource: number, at: number, requests: number): void {
-    const count = this.#counts[resource]!;
-    this.#counts[resource] = Math.min(KEPT, count + requests);
+  /**
+   * Records the requests of the `span` before `until`. A summary states only their number, so they count as evenly spread
+   * from its start. At its end, the few requests of a whole epoch would look like a crowd.
+   */
+  add(resource: number, until: number, requests: number, span = 0): void {
+    for (let nth = 1; nth <= Math.min(KEPT, requests); nth += 1)
+      this.#insert(resource, until - (nth * span) / requests);
+  }
+
+  /** A request may be older than known ones, because other PoPs report theirs late. */
+  #insert(resource: number, at: number): void {
+    const count = this.#counts[resource] ?? 0;
+    this.#counts[resource] = Math.min(KEPT, count + 1);
     const times = this.#of(resource).fill(Number.NEGATIVE_INFINITY, count);
     const place = times.findIndex((time) => time <= at);
-    if (place >= 0) times.copyWithin(place + requests, place).fill(at, place, place + requests);
+    if (place >= 0) times.copyWithin(place + 1, place)[place] = at;
   }
 
   /** Whether the last n periods had at least n requests, for some n above 1. A single request predicts nothing. */

@@ -287,7 +287,7 @@ export class ReplicaUtility {
     }
     numbers.forEach((resource, i) => {
       this.#tracked.cluster.coRequested.addVisits(resource, counts[i]);
-      this.#tracked.lastRequests.add(resource, now, counts[i] ?? 0);
+      this.#tracked.lastRequests.add(resource, now, counts[i] ?? 0, now - summary.from / 1000);
     });
     for (const [leader, follower, visits] of coRequested)
       this.#tracked.cluster.coRequested.add(bit, numbers[leader] ?? 0, numbers[follower] ?? 0, visits);

@@ -141,7 +141,7 @@ export class PresagePolicy implements Policy {
       for (const [resource, count] of counts) {
         changed.add(resource);
         for (const limits of this.#limits) limits.track(resource);
-        for (const refreshes of others) refreshes.add(resource, now, count);
+        for (const refreshes of others) refreshes.add(resource, now, count, epochS);
       }
       this.#cluster?.add(pop, counts, now);
       this.#cluster?.sightings.add(sightings, now);

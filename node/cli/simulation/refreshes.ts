@@ -18,9 +18,9 @@ export class Refreshes {
     this.#lastRequests = new LastRequests(resources);
   }
 
-  /** Records requests of this PoP's clients, or those in the summary of another PoP. */
-  add(resource: number, now: number, requests: number): void {
-    this.#lastRequests.add(resource, now, requests);
+  /** Records requests of this PoP's clients, or those in another PoP's summary of the last `span`. */
+  add(resource: number, now: number, requests: number, span = 0): void {
+    this.#lastRequests.add(resource, now, requests, span);
     this.#watched.add(resource);
   }
 

@@ -7,6 +7,7 @@ import { launchBrowser } from '../../support/browser.ts';
 import { freePort } from '../../support/ports.ts';
 import { IS_LONG, installed, NPM_PACKAGES } from '../../support/programs.ts';
 import { parseMetrics, scrape } from '../../support/prometheus-text.ts';
+import { isMarked } from './harness/messages.ts';
 import { startEncoder } from './programs/ffmpeg.ts';
 import { startNginx } from './programs/nginx.ts';
 import { Site } from './site.ts';
@@ -95,6 +96,8 @@ describe.runIf(IS_LONG && installed('ffmpeg', 'nginx', 'chromium', 'mediamtx'))(
       return (pattern: RegExp) => {
         const targets = fetches
           .filter(({ target, headers }) => pattern.test(target) && !headers['if-none-match'])
+          // A player that has stalled asks for what the origin has dropped, and each client gets its own error.
+          .filter((one) => isMarked(one) || (one.response?.status ?? 0) < 400)
           .map(({ target }) => target);
         return targets.length / new Set(targets).size;
       };

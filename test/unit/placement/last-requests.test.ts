@@ -1,5 +1,8 @@
 import { describe, expect, it } from 'vitest';
+import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
+import { DemandWindow } from '../../../protocol/demand/window.ts';
 import { LastRequests } from '../../../protocol/placement/last-requests.ts';
+import { ReplicaUtility } from '../../../protocol/placement/replica-utility.ts';
 
 describe('LastRequests', () => {
   it.each([
@@ -21,3 +24,36 @@ describe('LastRequests', () => {
     expect(requests.recursWithin(1, 10, 100)).toBe(false);
   });
 });
+
+it.each([
+  [1, 5, false],
+  [1, 60, true],
+  [12, 5, true],
+])(
+  'After %i requests in 30 s at each of two other PoPs, one is expected within %i s: %s',
+  (count, periodS, expected) => {
+    const stored = { budgetBytes: 1e6, has: () => true, random: () => undefined };
+    const capacities = {
+      storageBudgetMiB: 1,
+      storageFreeMiB: 1,
+      fillKiBps: 1,
+      load: 0,
+      state: 'up',
+    } as const;
+    const utility = new ReplicaUtility('here' as PopId, stored, { holders: () => [] }, 100);
+    const file = {
+      key16: '1'.repeat(32) as Key16,
+      site: 'www' as SiteId,
+      bytes: 1,
+      size: 1,
+      shareable: true,
+    };
+    const at = Date.UTC(2026, 0, 5);
+    for (const pop of ['a', 'b']) {
+      const window = new DemandWindow(pop as PopId, at, 1);
+      window.observe({ ...file, region: 'eu' as RegionId, clientPrefix: 1, at, count });
+      utility.fold(window.close(at + 30_000, capacities), 3);
+    }
+    expect(utility.isExpectedWithin(file.key16, 1_000 * periodS, at + 31_000)).toBe(expected);
+  },
+);
