@@ -24,7 +24,7 @@ export async function fetchSample(
 ): Promise<Recorded | undefined> {
   const cancel = clock.after(limit.ms, () => signal.abort(new PresageError('CANCELLED')));
   try {
-    const how = { method: 'GET', network: requester.network, isDispensable: true, signal };
+    const how = { method: 'GET', network: requester.network, isDispensable: () => true, signal };
     const send = () => origin.fetch({ ...underRules(resolved, path, fields), ...how });
     const response = await (limit.isAwaited
       ? send()

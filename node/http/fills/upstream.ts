@@ -7,6 +7,7 @@ import type { Resolved } from '../admission/request.ts';
 import type { HedgedPull, ParentRoute, PeerFill, PeerUse } from '../cache/cluster.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { freshen, withStoredBody } from '../cache/freshen.ts';
+import { hasFallback } from '../cache/lookup.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { isRegistryManifest } from '../semantics/named-content.ts';
@@ -364,12 +365,14 @@ export class Upstream {
     if (isBackground && this.#hasOldRules(resolved))
       throw new PresageError('CONTENT_FENCED', 'the rules have changed since the request was planned');
     const startedAt = clock.monotonic();
+    const isDispensable = () =>
+      isBackground || source !== 'client' || hasFallback(this.#context, resolved, request.lines, stored);
     const fetched = await fetchDirectly(this.#context, request, [...credentials, ...fields], {
       ticket,
       stored,
       method,
       fills: sliceOf(resolved.key) ? 'slice' : 'resource',
-      isDispensable: staleIfError || source !== 'client',
+      isDispensable: staleIfError || source !== 'client' ? isDispensable : undefined,
       signal: waiters.signal,
       queued: (claim) => waiters.queued(claim),
       interim,

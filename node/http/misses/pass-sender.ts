@@ -7,6 +7,7 @@ import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Freshened, freshen, withStoredBody } from '../cache/freshen.ts';
+import { hasFallback } from '../cache/lookup.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import { failureReply } from '../delivery/errors.ts';
@@ -81,8 +82,8 @@ export class PassSender {
     const { request, resolved, permit, interim } = miss.exchange;
     const { stalePolicy, deps, pop, background } = this.#context;
     const stored = miss.stale?.stored;
-    const isDispensable = stalePolicy.allows(stored, request.lines);
-    if (isDispensable && fills.pauses.has(resolved.key16)) return outcomes.staleAfter(miss, 429);
+    const staleIfError = stalePolicy.allows(stored, request.lines);
+    if (staleIfError && fills.pauses.has(resolved.key16)) return outcomes.staleAfter(miss, 429);
     const own =
       stored && !stored.file && isOwnResponse(sent, stored) && isRevalidable(this.#context, stored)
         ? stored
@@ -106,7 +107,9 @@ export class PassSender {
           method: 'GET',
           fills: sent.needsForwardAuth ? undefined : 'resource',
           isPassed: true,
-          isDispensable,
+          isDispensable: staleIfError
+            ? () => hasFallback(this.#context, resolved, request.lines, stored)
+            : undefined,
           signal,
           interim,
         });

@@ -153,6 +153,8 @@ export class ServerConnections {
     const requestedAt = clock.now();
     const flat: string[] = ['host', request.host];
     for (const field of request.headers) flat.push(field[0], field[1]);
+    const { settings, isDispensable } = request;
+    const longestMs = settings.originTimeout ?? passTimeoutMs;
     const call = {
       method: request.method,
       path: request.path,
@@ -161,8 +163,8 @@ export class ServerConnections {
       signal: request.signal ?? null,
       upgrade: request.upgrade,
       signIn: request.signIn,
-      headersTimeout:
-        request.settings.originTimeout ?? (request.isDispensable ? responseTimeoutMs : passTimeoutMs),
+      headersTimeout: settings.originTimeout ?? (isDispensable ? responseTimeoutMs : passTimeoutMs),
+      extendedTimeout: isDispensable && (() => (isDispensable() ? 0 : longestMs)),
       isForStore: request.fills !== undefined,
       onInfo: request.interim && forwardInterim(request.interim, request.body !== undefined),
     };

@@ -28,8 +28,11 @@ export interface OriginRequest {
   readonly upgrade?: readonly string[] | undefined;
   /** Whether to use HTTP/2 without timeouts. The caller must limit such requests, and end them with `signal`. */
   readonly isGrpc?: boolean | undefined;
-  /** Whether no client depends on the response, because none waits or a stale one may be served. */
-  readonly isDispensable?: boolean | undefined;
+  /**
+   * Whether no client depends on the response, because none waits or a stale one may be served. It is asked when the
+   * shorter timeout is over, because a purge may have removed the stale response by then.
+   */
+  readonly isDispensable?: (() => boolean) | undefined;
   /** Set if the response is meant for the store. The caller checks the version of a slice. */
   readonly fills?: 'resource' | 'slice' | undefined;
   /** Whether a client's request is passed on; see `OriginOptions.passConnections`. */

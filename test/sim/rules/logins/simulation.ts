@@ -114,7 +114,8 @@ async function fetchFrom(
     headers: headersOf(sent.headers),
   });
   if (fault === 'hang') {
-    await pause(clock, isDispensable ? responseTimeoutMs : passTimeoutMs, signal);
+    await pause(clock, responseTimeoutMs, signal);
+    if (!isDispensable?.()) await pause(clock, passTimeoutMs - responseTimeoutMs, signal);
     throw new PresageError('ORIGIN_TIMEOUT');
   }
   await pause(clock, thinkMs + delayMs, signal);
