@@ -1,4 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest';
+import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
+import { isWarming } from '../../../protocol/placement/replication-accounts.ts';
 import { startCluster } from '../../e2e/cluster.ts';
 import { type Daemon, http, scratch, until } from '../../e2e/daemon.ts';
 import { startOrigin } from '../../e2e/origin.ts';
@@ -25,6 +27,7 @@ it.runIf(IS_LONG)(
     const copiesAt = async (pop: Daemon, path: string) => {
       const { replicas } = await pop.rpc<{ replicas: { source: string }[] }>('replicas', {
         prefix: HOST + path,
+        limit: SWEPT,
       });
       return replicas.filter(({ source }) => source === 'plan' || source === 'speculative').length;
     };
@@ -37,7 +40,13 @@ it.runIf(IS_LONG)(
         await get(`/popular/${requests++ % POPULAR}`);
         return (await copiesAt(pop, '/popular/')) > 0;
       });
-      expect(await copiesAt(pop, '/swept/')).toBe(0);
+      const swept = await copiesAt(pop, '/swept/');
+      const { copies } = await pop.rpc<Result<'accuracy'>>('accuracy');
+      const totalOf = (rows: typeof copies) => rows.reduce((sum, row) => sum + row.copies, 0);
+      // On a busy machine, the sweep overloads the first PoP. Another one then warms up to take over its clients.
+      const warmed = totalOf(copies.filter(({ kind }) => isWarming(kind)));
+      expect(swept).toBeLessThanOrEqual(warmed);
+      expect(totalOf(copies) - warmed).toBeLessThanOrEqual(POPULAR);
     }
   },
 );
