@@ -4,7 +4,7 @@ import { until } from '../../e2e/daemon.ts';
 import { drawPlot } from '../../sim/rules/logins/draw.ts';
 import { judge } from '../../sim/rules/logins/oracle/judge.ts';
 import { type Caches, play } from '../../sim/rules/logins/play.ts';
-import { hostOf, type Plot, siteTableOf } from '../../sim/rules/logins/plot.ts';
+import { hostOf, type Page, type Plot, type Step, siteTableOf } from '../../sim/rules/logins/plot.ts';
 import { newRecording, type Recording, search } from '../../sim/rules/logins/record.ts';
 import { hitsOf } from '../../sim/rules/logins/run.ts';
 import { storyOf } from '../../sim/rules/logins/story.ts';
@@ -14,10 +14,10 @@ import { startNginx } from '../real/programs/nginx.ts';
 import { Stage } from '../real/stage.ts';
 import { clientsOf, originOf } from './sockets.ts';
 
-// Plays a plot of the world `logins` at the same time on three daemons, on nginx as a cache, and on nginx as a mere proxy.
+// Plays a plot of the world `logins` at the same time on three daemons, and on nginx as a mere proxy.
 // The daemons add what the simulation lacks: sockets, parsers, HTTP threads and files. nginx tests the oracle.
 
-/** Its plot has a sliced file, parents, a death, and a page that nginx leaks. */
+/** Its plot has a sliced file, parents and a death. */
 const SEED = 4603;
 const SEEDS = process.env.LOGINS_SEEDS?.split(',').map(Number) ?? [SEED];
 /** `http.threads` of each PoP. */
@@ -28,7 +28,7 @@ const PROXY = `proxy_http_version 1.1; proxy_set_header X-Forwarded-For $remote_
 const CACHE = 'proxy_cache all; proxy_cache_lock on;';
 const ZONE = 'proxy_cache_path cache keys_zone=all:1m;';
 
-/** Half of the pages are left out, because this process is the origin and the clients of three plays in real time. */
+/** Half of the pages are left out, because this process is the origin and the clients of two plays in real time. */
 function plotOf(seed: number): Plot {
   const drawn = drawPlot(seed, THREADS.length);
   const pages = drawn.pages.filter((_, index) => index % 2 === 0);
@@ -48,7 +48,7 @@ describe.runIf(process.platform === 'linux' && installed('nginx')).each(SEEDS)(
   (seed) => {
     const stage = new Stage();
     const plot = plotOf(seed);
-    const [presage, cache, proxy] = [newRecording(plot), newRecording(plot), newRecording(plot)];
+    const [presage, proxy] = [newRecording(plot), newRecording(plot)];
     let startedAt = Number.POSITIVE_INFINITY;
     const now = () => performance.now() - startedAt;
     const originFor = async (recording: Recording) =>
@@ -106,13 +106,9 @@ describe.runIf(process.platform === 'linux' && installed('nginx')).each(SEEDS)(
     });
 
     beforeAll(async () => {
-      const [cluster, caching, passing] = await Promise.all([
-        startCluster(),
-        nginxFor(cache, PROXY + CACHE),
-        nginxFor(proxy, PROXY),
-      ]);
+      const [cluster, passing] = await Promise.all([startCluster(), nginxFor(proxy, PROXY)]);
       startedAt = performance.now();
-      await Promise.all([play(presage, cachesOf(cluster)), play(cache, caching), play(proxy, passing)]);
+      await Promise.all([play(presage, cachesOf(cluster)), play(proxy, passing)]);
       await cluster.stop();
       for (const [pop, { daemon }] of cluster.pops.entries()) {
         for (const bytes of filesIn(daemon.dataDir)) search(presage, pop, 'disk', bytes);
@@ -131,7 +127,25 @@ describe.runIf(process.platform === 'linux' && installed('nginx')).each(SEEDS)(
       expect(storiesOf(proxy)).toBe('');
     });
 
-    it.runIf(seed === SEED)('leaks through the cache of nginx, which ignores credentials', () => {
+    // In a drawn plot, timing decides whose response nginx stores. So the guest comes when the member has the page.
+    it.runIf(seed === SEED)('leaks through the cache of nginx, which ignores credentials', async () => {
+      const page: Page = {
+        ...plot.pages.at(-1)!,
+        logins: ['cookie'],
+        personal: ['body'],
+        memberHeaders: { 'cache-control': 'max-age=600' },
+        rule: {},
+        thinkMs: 0,
+      };
+      const cache = newRecording({ ...plot, pages: [page], steps: [] });
+      const caching = await nginxFor(cache, PROXY + CACHE);
+      for (const person of [
+        { id: 1, pop: 0, has: page.logins },
+        { id: 2, pop: 0, has: [] },
+      ]) {
+        const visit: Step = { type: 'visit', at: 0, page, person, method: 'GET', headers: {} };
+        await play({ ...cache, plot: { ...cache.plot, steps: [visit] } }, caching);
+      }
       expect(judge(cache).filter(({ what }) => what.startsWith('leak'))).not.toEqual([]);
     });
   },

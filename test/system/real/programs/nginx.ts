@@ -2,6 +2,9 @@ import { userInfo } from 'node:os';
 import { freePort } from '../../../support/ports.ts';
 import { type Stage, writeFiles } from '../stage.ts';
 
+/** With the default of 512, a proxy drops clients once some 250 requests wait for a slow origin. */
+const CONNECTIONS = 4_096;
+
 /** Starts nginx with Debian's defaults, the directives of one server, and those for `http`. Returns its port. */
 export async function startNginx(stage: Stage, server: string, http = ''): Promise<number> {
   const directory = stage.folder('nginx');
@@ -10,7 +13,7 @@ export async function startNginx(stage: Stage, server: string, http = ''): Promi
     (name) => `${name}_temp_path tmp;`,
   );
   writeFiles(directory, {
-    'nginx.conf': `user ${userInfo().username}; daemon off; pid pid; events {}
+    'nginx.conf': `user ${userInfo().username}; daemon off; pid pid; events { worker_connections ${CONNECTIONS}; }
       http {
         include /etc/nginx/mime.types; default_type application/octet-stream;
         access_log off; gzip on; ${temporary.join(' ')} ${http}
