@@ -11,8 +11,8 @@ const FLUSH_MS = 5000;
 /** Time for the last output of a start that has failed, ms. */
 const EXIT_MS = 500;
 
-/** Threads for reads and writes that wait for a disk. One disk gets about half of them (`storage/disks/calls.ts`). */
-const FILE_THREADS = { perCore: 16, max: 256 };
+/** Threads that wait for disks. A busy event loop needs many, however few cores there are (`storage/disks/calls.ts`). */
+const FILE_THREADS = 256;
 
 const { engines } = nodeModule.createRequire(import.meta.url)('../package.json');
 const required: string = engines.node.replace('>=', '');
@@ -49,11 +49,9 @@ function compileCache(): string | undefined {
 async function main(): Promise<void> {
   // A reload must not end a daemon that is still starting, or already closing.
   if (process.argv[2] === 'start') process.on('SIGHUP', () => undefined);
-  // Node reads this when it first needs such a thread. The number of cores respects the quota of cgroup v2.
+  // Node reads this when it first needs such a thread.
   if (process.argv[2] === 'start' && process.env.UV_THREADPOOL_SIZE === undefined)
-    process.env.UV_THREADPOOL_SIZE = String(
-      Math.min(FILE_THREADS.max, FILE_THREADS.perCore * os.availableParallelism()),
-    );
+    process.env.UV_THREADPOOL_SIZE = String(FILE_THREADS);
   const cache = compileCache();
   if (cache) {
     nodeModule.enableCompileCache(cache);

@@ -13,6 +13,7 @@ import {
 } from '../../protocol/core/ports/database.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../protocol/core/ports/metrics.ts';
+import { DiskCalls, HANGS, threadsFor } from './disks/calls.ts';
 import {
   type LevelOptions,
   type LevelStore,
@@ -23,16 +24,26 @@ import {
 import { reasonOf, storeError } from './leveldb/errors.ts';
 import { type RawWrite, Reserve } from './leveldb/reserve.ts';
 
+// On a disk that hangs, the database takes few threads of the pool, and its reads fail after their deadline. Writes have
+// none: one that has begun cannot be cancelled, and its caller must know what is on disk. They wait, and keep their order.
+
 /** Key prefix of quarantined records. All numbers in `TABLES` must be lower. */
 const QUARANTINE_PREFIX = 0xff;
 /** Maximum number of damaged records kept for inspection. Further ones are deleted. */
 const QUARANTINE_RECORDS_MAX = 1000;
 /** CRC-32 before each value, over key and value: LevelDB does not verify its block checksums on ordinary reads. */
 const CHECKSUM_BYTES = 4;
-/** Number of entries that an iterator fetches per call to LevelDB. */
-const ITERATOR_BATCH = 256;
+/** Maximum number of entries that are read in one call to LevelDB. */
+const READ_BATCH = 256;
 
+type Values = (Uint8Array | undefined)[];
 type Entry = [key: string, value: Uint8Array];
+
+/** The writes that wait for the batch in progress. */
+interface NextBatch {
+  readonly parts: (readonly RawWrite[])[];
+  sync: boolean;
+}
 
 /** `gte` inclusive, `lt` exclusive. */
 interface Range {
@@ -42,7 +53,7 @@ interface Range {
 }
 
 /**
- * Opens or creates the database in `directory`, even if it is damaged or the disk is full. LevelDB lets concurrent `sync`
+ * Opens or creates the database in `directory`, even if it is damaged or the disk is full. Concurrent `sync`
  * writes share an fsync. Throws `STORE_LOCKED`, `STORE_FULL` or `STORE_IO`.
  */
 export async function openLevel(directory: string, options: LevelOptions): Promise<Database> {
@@ -61,6 +72,12 @@ class LevelDatabase implements Database {
   readonly #metrics: Metrics;
   /** Writes in progress. Exclusive operations wait for them. */
   readonly #writes = new Set<Promise<unknown>>();
+  readonly #reads: DiskCalls;
+  #nextRead: { readonly keys: string[]; readonly promise: Promise<Values> } | undefined;
+  /** Only tells whether a batch is overdue. */
+  readonly #watchdog: DiskCalls;
+  #lastBatch = Promise.resolve();
+  #nextBatch: NextBatch | undefined;
   /** The exclusive operation in progress. New reads and writes wait for it. */
   #pause: Promise<void> | undefined;
   /** Why LevelDB must not be written. Cleared when the store is reopened. */
@@ -77,13 +94,20 @@ class LevelDatabase implements Database {
     this.#directory = directory;
     this.#log = log;
     this.#metrics = metrics;
+    this.#reads = new DiskCalls(directory, threadsFor('database'));
+    this.#watchdog = new DiskCalls(directory, 1);
   }
 
   get #store(): LevelStore {
     return this.#opened.store;
   }
 
+  get isHanging(): boolean {
+    return this.#watchdog.isHanging;
+  }
+
   get writeFailure(): ErrorCode | undefined {
+    if (this.isHanging) return 'STORE_IO';
     return this.isOnReserve ? undefined : this.#broken?.code;
   }
 
@@ -106,15 +130,36 @@ class LevelDatabase implements Database {
     await this.#opened.close();
   }
 
+  /** Reads that must wait for a thread share one call. */
   async get(key: string): Promise<Uint8Array | undefined> {
+    const waiting = this.#nextRead;
+    if (waiting && waiting.keys.length < READ_BATCH) {
+      const at = waiting.keys.push(key) - 1;
+      return (await waiting.promise)[at];
+    }
+    const read = { keys: [key], ...Promise.withResolvers<Values>() };
+    const close = (): void => {
+      if (this.#nextRead === read) this.#nextRead = undefined;
+    };
+    this.#nextRead = read;
+    read.resolve(
+      this.#reads.run(() => {
+        close();
+        return this.#getMany(read.keys);
+      }),
+    );
+    return (await read.promise.finally(close))[0];
+  }
+
+  async #getMany(keys: string[]): Promise<Values> {
     for (;;) {
       while (this.#pause) await this.#pause;
       this.#refuseClosed();
-      const reserved = this.#reserve.rows.get(key);
-      if (reserved !== undefined) return reserved ?? undefined;
+      const reserved = keys.map((key) => this.#reserve.rows.get(key));
       const store = this.#store;
       try {
-        return await store.get(key);
+        const stored = await store.getMany(keys);
+        return reserved.map((value, at) => (value === null ? undefined : (value ?? stored[at])));
       } catch (error) {
         await this.#readFailed(store, error);
       }
@@ -146,8 +191,9 @@ class LevelDatabase implements Database {
       let iterator: ReturnType<typeof store.iterator<string, Uint8Array>> | undefined;
       try {
         iterator = store.iterator({ ...rest, reverse });
+        const next = iterator.nextv.bind(iterator, READ_BATCH);
         for (;;) {
-          const batch = await iterator.nextv(ITERATOR_BATCH);
+          const batch = await this.#reads.run(next);
           if (batch.length === 0) return;
           last = batch.at(-1)?.[0];
           yield batch;
@@ -173,6 +219,9 @@ class LevelDatabase implements Database {
 
   /** A write that `isVital` goes to the reserve while the disk is full. */
   async write(writes: readonly RawWrite[], sync: boolean, isVital: boolean): Promise<void> {
+    // Requests cause such writes without waiting for them, so they would fill the memory.
+    if (this.isHanging && !sync && !isVital)
+      throw new PresageError('STORE_IO', `${this.#directory}: ${HANGS}`);
     for (;;) {
       if (this.#broken && !(isVital && this.isOnReserve)) await this.#recover();
       while (this.#pause) await this.#pause;
@@ -184,13 +233,27 @@ class LevelDatabase implements Database {
         if (await isKept) return;
         throw broken;
       }
-      await this.#listed(
-        this.#store.batch([...writes], { sync }).catch((error: unknown) => this.#break(error)),
-      );
-      // Also fail if a concurrent write failed: data after a torn record in LevelDB's log is lost at the next start.
+      await this.#enqueue(writes, sync);
       if (!this.#broken) return;
       if (!isVital) throw this.#broken;
     }
+  }
+
+  /** Resolves when the writes are done, or `#broken` is set. */
+  #enqueue(writes: readonly RawWrite[], sync: boolean): Promise<void> {
+    const batch = this.#nextBatch ?? { parts: [], sync };
+    if (!this.#nextBatch) this.#lastBatch = this.#listed(this.#lastBatch.then(() => this.#commit(batch)));
+    this.#nextBatch = batch;
+    batch.parts.push(writes);
+    batch.sync ||= sync;
+    return this.#lastBatch;
+  }
+
+  async #commit({ parts, sync }: NextBatch): Promise<void> {
+    this.#nextBatch = undefined;
+    if (this.#broken) return;
+    const writing = this.#store.batch(parts.flat(), { sync }).catch((error: unknown) => this.#break(error));
+    await this.#watchdog.run(() => writing).catch(() => writing);
   }
 
   #listed<T>(writing: Promise<T>): Promise<T> {
@@ -219,7 +282,7 @@ class LevelDatabase implements Database {
       key: key.slice(2, 100),
       reason: reasonOf(error),
     });
-    if (this.#broken) return;
+    if (this.#broken || this.isHanging) return;
     await this.#exclusively(async () => {
       const current = await this.#store.get(key);
       if (!current || Buffer.compare(current, damaged) !== 0) return;

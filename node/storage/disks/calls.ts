@@ -8,13 +8,15 @@ import type { Disk, DiskFile } from '../../../protocol/core/ports/disk.ts';
 // need too. So only some calls to a disk run at a time. When one is overdue, the disk *hangs*: all calls fail with
 // `STORE_IO`, until those that were running have returned.
 //
-// - While the disk answers promptly, each call that returns starts two waiting ones. A busy event loop learns of returns
-//   only a few times a second, so a fixed number of calls would leave the disk idle, and most responses unstored.
+// - While the disk answers promptly, each call that returns starts two waiting ones, up to the disk's share of the pool. A busy
+//   event loop learns of returns only a few times a second, so few calls would leave the disk idle, and most responses unstored.
 // - The error of a hang says nothing about the files, so nothing is dropped for it.
 // - A call that returns late cannot overwrite a newer one, because none has begun since.
 // - Time in the queue does not count, and a stalled event loop counts as one tick.
 // - Reads from the page cache do not come here.
 
+/** Number of calls that run at a time, unless the disk proves to be prompt. */
+const USUAL_CALLS = 32;
 const TICK_MS = 1_000;
 /** The first tick can come at any time, so it proves no delay. */
 const PROMPT_TICKS = 1;
@@ -33,6 +35,7 @@ interface Call {
 export class DiskCalls {
   readonly #path: string;
   readonly #runningMax: number;
+  readonly #usual: number;
   readonly #running = new Set<Call>();
   readonly #waiting = new Set<Call>();
   readonly #cleanups: (() => Promise<unknown>)[] = [];
@@ -42,6 +45,7 @@ export class DiskCalls {
   constructor(path: string, runningMax: number) {
     this.#path = path;
     this.#runningMax = runningMax;
+    this.#usual = Math.min(USUAL_CALLS, runningMax);
   }
 
   get isHanging(): boolean {
@@ -65,7 +69,7 @@ export class DiskCalls {
       };
       const call = { ticks: 0, start, reject };
       this.#timer ??= setInterval(() => this.#tick(), TICK_MS).unref();
-      if (this.#running.size < this.#runningMax) void start();
+      if (this.#running.size < this.#usual) void start();
       else this.#waiting.add(call);
     });
   }
@@ -85,10 +89,10 @@ export class DiskCalls {
   #ended(call: Call): void {
     const [oldest = call] = this.#running;
     this.#running.delete(call);
-    let room = oldest.ticks <= PROMPT_TICKS ? 2 : this.#runningMax - this.#running.size;
+    const limit =
+      oldest.ticks <= PROMPT_TICKS ? Math.min(this.#runningMax, this.#running.size + 2) : this.#usual;
     for (const next of this.#waiting) {
-      if (room <= 0) break;
-      room -= 1;
+      if (this.#running.size >= limit) break;
       this.#waiting.delete(next);
       next.start();
     }
@@ -110,19 +114,23 @@ export class DiskCalls {
   }
 }
 
+/** Shares of the pool: for a disk in the main thread, for that disk in all other threads, and for reads of the database. */
+const SHARES = { main: 1 / 2, others: 1 / 4, database: 1 / 16 };
+
+export function threadsFor(user: keyof typeof SHARES): number {
+  const threads = SHARES[user] * (Number(process.env.UV_THREADPOOL_SIZE) || 4);
+  return Math.max(1, Math.floor(user === 'others' ? threads / availableParallelism() : threads));
+}
+
 /** The pool belongs to the process, so all users of a directory must share its calls. */
 const known = new Map<string, DiskCalls>();
 
-/** Returns the calls to a directory of the store. The main thread gets a quarter of the pool, and the others share about as much. */
+/** Returns the calls to a directory of the store. */
 export function callsTo(directory: string): DiskCalls {
   const path = resolve(directory);
   let calls = known.get(path);
   if (!calls) {
-    const share = (Number(process.env.UV_THREADPOOL_SIZE) || 4) / 4;
-    calls = new DiskCalls(
-      path,
-      Math.max(2, Math.floor(isMainThread ? share : share / availableParallelism())),
-    );
+    calls = new DiskCalls(path, threadsFor(isMainThread ? 'main' : 'others'));
     known.set(path, calls);
   }
   return calls;

@@ -85,7 +85,9 @@ export const RECOVER_MS = 1_000;
 
 /** The one database of a PoP. */
 export interface Database {
-  /** Set while the database refuses all writes because one has failed. */
+  /** Whether a write is overdue. Synced writes wait for the disk however long it takes, so no client may wait for them. */
+  readonly isHanging?: boolean;
+  /** Set while the database completes no writes, because one has failed or is overdue. */
   readonly writeFailure?: ErrorCode | undefined;
   /** Whether the disk is full, and only `VITAL_TABLES` can be written, into space that was set aside for them. */
   readonly isOnReserve?: boolean;

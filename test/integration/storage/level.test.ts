@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Level } from 'level';
 import * as v from 'valibot';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { openLevel } from '../../../node/storage/level.ts';
 import { recordTable } from '../../../node/storage/record-table.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
@@ -30,6 +30,47 @@ describe('LevelDB database', () => {
     const database = await open();
     await database.table(spec).put('a', thing(1), { sync: true });
     expect(await database.table(spec).get('a')).toEqual(thing(1));
+    await database.close();
+  });
+
+  it('keeps the order of writes while one hangs, confirms none early, and ends its reads', async ({
+    onTestFinished,
+  }) => {
+    const database = await open();
+    const table = database.table(spec);
+    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
+    onTestFinished(() => void vi.useRealTimers().restoreAllMocks());
+    const disk = Promise.withResolvers<void>();
+    const level = Level.prototype as unknown as Record<'_batch' | '_getMany', (...all: unknown[]) => unknown>;
+    const [batches] = (['_batch', '_getMany'] as const).map((name) => {
+      const real = level[name];
+      return vi.spyOn(level, name).mockImplementationOnce(function (this: unknown, ...all) {
+        return disk.promise.then(() => real.apply(this, all));
+      });
+    });
+    const confirmed: number[] = [];
+    const put = (id: number) => table.put('a', thing(id), { sync: true }).then(() => confirmed.push(id));
+    const read = table.get('a').catch((error: unknown) => error);
+    const writes = [put(1)];
+    await vi.advanceTimersByTimeAsync(60_000);
+    writes.push(put(2), put(3));
+    await expect(table.put('b', thing(0))).rejects.toMatchObject({ code: 'STORE_IO' });
+    expect(await read).toMatchObject({ code: 'STORE_IO' });
+    expect([confirmed, database.writeFailure]).toEqual([[], 'STORE_IO']);
+    disk.resolve();
+    await Promise.all(writes);
+    expect(batches).toHaveBeenCalledTimes(2);
+    expect(await vi.waitFor(() => table.get('a'))).toEqual(thing(3));
+    expect(database.writeFailure).toBeUndefined();
+    await database.close();
+  });
+
+  it('gives each of many concurrent reads its own record', async () => {
+    const database = await open();
+    const table = database.table(spec);
+    const things = Array.from({ length: 600 }, (_, id) => (id % 7 ? thing(id) : undefined));
+    await Promise.all(things.map((one, id) => one && table.put(`${id}`, one)));
+    expect(await Promise.all(things.map((_, id) => table.get(`${id}`)))).toEqual(things);
     await database.close();
   });
 

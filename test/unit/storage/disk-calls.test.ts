@@ -14,12 +14,12 @@ describe('The calls to a disk', () => {
   });
 
   it.each([
-    ['drain their queue in a few turns of a busy loop', 200, [2, 4, 8, 16]],
-    ['keep their limit on a slow disk', 3_000, Array(15).fill(2)],
+    ['grow to their share of the pool on a busy loop', 200, [32, 64, 128, 128, 128]],
+    ['keep their limit on a slow disk', 3_000, Array(15).fill(32)],
   ])('%s', async (_, turnMs, expected) => {
-    const calls = new DiskCalls('disk', 2);
+    const calls = new DiskCalls('disk', 128);
     const running: (() => void)[] = [];
-    for (let left = 30; left > 0; left -= 1)
+    for (let left = 480; left > 0; left -= 1)
       void calls.run(() => new Promise<void>((end) => running.push(end)));
     const counts = [];
     while (running.length > 0) {
