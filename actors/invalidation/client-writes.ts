@@ -15,6 +15,7 @@ import { plainSpelling } from '../../protocol/sites/spellings.ts';
 import type { ActorRef, ActorReply } from '../kernel/actor.ts';
 import type { ReplicaStore } from '../services/storage/replicas.ts';
 import type { MissedWrites } from './missed-writes.ts';
+import { OwnDeletions } from './own-deletions.ts';
 import type { SavedWrites } from './saved-writes.ts';
 
 /** Waiting writes above which further ones are only reported, if that reaches all members. These take 10 s. */
@@ -36,7 +37,7 @@ export type WritePurgerMessage =
   /** This PoP is shutting down. Replies when the purges that still waited are issued, so that the peers get them. */
   | { readonly type: 'close'; readonly reply: ActorReply<void> };
 
-export interface ClientWritesDeps extends Pick<World, 'clock' | 'metrics'> {
+export interface ClientWritesDeps extends Pick<World, 'clock' | 'demand' | 'metrics'> {
   readonly missedWrites: MissedWrites | undefined;
   readonly saved: SavedWrites;
   readonly purges: PurgeSet;
@@ -46,7 +47,6 @@ export interface ClientWritesDeps extends Pick<World, 'clock' | 'metrics'> {
   readonly isStandalone: boolean;
   /** The other PoPs that may be serving. */
   members(): readonly PopId[];
-  isDiskHanging(): boolean;
   purger(): ActorRef<WritePurgerMessage>;
 }
 
@@ -58,9 +58,12 @@ export interface ClientWritesDeps extends Pick<World, 'clock' | 'metrics'> {
 export class ClientWrites {
   readonly unreported: WriteLog;
   readonly saved: SavedWrites;
+  readonly deletions: OwnDeletions;
   /** The purges that are not on disk yet, by scope. */
   readonly issuing = new Map<string, Promise<void>>();
   readonly missed: MissedWrites | undefined;
+  /** Whether the actor will look at the writes again by itself. Maintained by the actor. */
+  isTickDue = false;
   readonly #deps: ClientWritesDeps;
   readonly #limit: Limit;
 
@@ -70,6 +73,7 @@ export class ClientWrites {
     this.saved = deps.saved;
     this.unreported = deps.saved.log;
     this.missed = deps.missedWrites;
+    this.deletions = new OwnDeletions(deps.saved, index, deps.missedWrites);
     this.#limit = declareLimit(metrics, 'purge.writes', { max: DUE_MAX, used: () => purges.writes.size });
     index.catalogue.peers.onHeld = (key16, holder) => this.#announced(key16, holder);
     // A peer that has not been told would otherwise bring the old response back to this PoP.
@@ -79,21 +83,30 @@ export class ClientWrites {
     }
   }
 
-  /** Whether no write waits for a purge or a report. */
+  /** Whether no write waits for a purge, a report or a disk. */
   get isIdle(): boolean {
-    return this.#deps.purges.writes.isIdle && this.unreported.size === 0;
+    return (
+      this.#deps.purges.writes.isIdle &&
+      this.unreported.size === 0 &&
+      this.deletions.size === 0 &&
+      this.saved.isIdle
+    );
   }
 
-  /** Takes effect on this PoP at once. Resolves when its purges and reports are on disk. Never rejects. */
+  /** Takes effect on this PoP at once. Resolves when it survives a power failure, or the disk is late. Never rejects. */
   async written(changes: readonly Change[]): Promise<void> {
     const purger = this.#deps.purger();
-    const wasIdle = this.isIdle;
     const due = changes.flatMap((change) => this.#note(change));
-    const saved = this.unreported.size > 0 && atMost(this.#deps.clock, WAIT_MS, this.saved.save());
-    if (due.length > 0)
-      await purger.ask<void>((reply) => ({ type: 'purge', due, reply }), WAIT_MS).catch(() => undefined);
-    else if (wasIdle && !this.isIdle) purger.notify({ type: 'wake' });
-    await saved;
+    const purged =
+      due.length > 0 &&
+      purger.ask<void>((reply) => ({ type: 'purge', due, reply }), WAIT_MS).catch(() => undefined);
+    await Promise.all([purged, this.save()]);
+  }
+
+  /** Resolves when the reports and deletions so far are in the database, or the disk is late. Never rejects. */
+  save(): Promise<void> {
+    if (!this.isTickDue) this.#deps.purger().notify({ type: 'wake' });
+    return atMost(this.#deps.clock, WAIT_MS, this.saved.save());
   }
 
   /**
@@ -119,7 +132,7 @@ export class ClientWrites {
     const { site, key, key16, views, isReplaced, isCreated, namesHash, isPosted, isFolder } = change;
     const hashes = purges.hashesOf(site);
     if (!hashes) return [];
-    this.missed?.add(key16);
+    this.deletions.add(key16, change.isOnlyNamed ? undefined : this.#deps.demand.now());
     const at = clock.now();
     // Peers do not announce all that they store, so assume that they store what this PoP stores.
     const isStored = catalogue.has(key16) || catalogue.peers.holders(key16).length > 0;
@@ -127,10 +140,7 @@ export class ClientWrites {
     const isSliced = catalogue.get(key16).some(({ status }) => status === HEAD_STATUS);
     const own = { hashes, at, isCreated, namesHash, target: hashes.url(key16), soft: !isReplaced };
     const due: Write[] = [];
-    // A deletion that waits for a disk does not survive a restart.
-    if (isStored && this.#deps.isDiskHanging()) due.push(own);
-    else if (isStandalone ? isSliced && isReplaced : isStored && (isSliced || !this.#isBacklogged))
-      due.push(own);
+    if (isStandalone ? isSliced && isReplaced : isStored && (isSliced || !this.#isBacklogged)) due.push(own);
     else if (!isStandalone) {
       purges.writes.watch(own);
       this.unreported.add({ site, key16, soft: own.soft, at: clock.monotonic() });

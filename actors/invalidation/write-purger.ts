@@ -25,7 +25,7 @@ const FOLDER_WEIGHT = 16;
 /** Purges that are issued one by one at shutdown, whatever the rate. */
 const LAST_PURGES_MAX = 64;
 const TICK_MS = 500;
-/** Longest wait for a peer to take the reports at shutdown, real ms. */
+/** Longest wait for a peer to take the reports at shutdown, and for the store to sync, real ms. */
 const CLOSE_MS = 1_000;
 
 type Message = WritePurgerMessage | { readonly type: 'tick' };
@@ -55,7 +55,6 @@ class WritePurger implements Behavior<Message> {
   readonly #pausedUntil = new BoundedMap<string, number>(DUE_MAX);
   readonly #sitePausedUntil = new Map<string, number>();
   readonly #reports: WriteReports;
-  #isTickDue = false;
   #isClosed = false;
 
   constructor(deps: WritePurgerDeps, context: ActorContext<Message>) {
@@ -64,6 +63,7 @@ class WritePurger implements Behavior<Message> {
     this.#urls = new TokenBucket(URL_RATE, context.clock.monotonic());
     this.#prefixes = new TokenBucket(PREFIX_RATE, context.clock.monotonic());
     this.#reports = new WriteReports(deps, context, (write) => this.#tryReported(write));
+    deps.writes.isTickDue = false;
     this.#tickSoon();
   }
 
@@ -73,7 +73,7 @@ class WritePurger implements Behavior<Message> {
         break;
       case 'purge': {
         // Writes that already wait get the last tokens.
-        const tokens = this.#isTickDue ? URL_RATE.perSecond : 1;
+        const tokens = this.#deps.writes.isTickDue ? URL_RATE.perSecond : 1;
         const saved = message.due.map((write) => this.#try(write, tokens) ?? this.#deps.queue.keep([write]));
         this.#context.pipe(Promise.all(saved), () => message.reply.ok());
         break;
@@ -85,7 +85,7 @@ class WritePurger implements Behavior<Message> {
         this.#context.pipe(begin(this.#context, this.#close()), () => message.reply.ok());
         break;
       case 'tick':
-        this.#isTickDue = false;
+        this.#deps.writes.isTickDue = false;
         if (!this.#isClosed) this.#tick();
         break;
       default:
@@ -113,13 +113,16 @@ class WritePurger implements Behavior<Message> {
     }
     for (const site of sites) void this.#issue(wholeSite(site));
     yield* wait(Promise.all(writes.issuing.values()));
+    // An attempt in progress lacks the last writes.
+    const settled = writes.deletions.settle().then(() => writes.deletions.settle());
+    yield* wait(atMost(this.#context.clock, CLOSE_MS, settled));
     yield* wait(this.#keepWaiting());
   }
 
   #keepWaiting(): Promise<unknown> {
     const { purges, queue, writes } = this.#deps;
     const waiting = [...purges.writes.due(), ...purges.writes.overflowed().map(wholeSite)];
-    return Promise.all([queue.keepOnly(waiting), writes.saved.sync()]);
+    return Promise.all([queue.keepOnly(waiting), writes.saved.save()]);
   }
 
   /** Issues the purge for a write through a peer. Half of the tokens are kept for the writes through this PoP. */
@@ -147,14 +150,15 @@ class WritePurger implements Behavior<Message> {
   }
 
   #tickSoon(): void {
-    if (this.#isClosed || this.#isTickDue || this.#deps.writes.isIdle) return;
-    this.#isTickDue = true;
+    if (this.#isClosed || this.#deps.writes.isTickDue || this.#deps.writes.isIdle) return;
+    this.#deps.writes.isTickDue = true;
     this.#context.schedule(TICK_MS, { type: 'tick' });
   }
 
   #tick(): void {
     const { purges } = this.#deps;
     void this.#reports.send();
+    void this.#deps.writes.deletions.settle();
     void this.#keepWaiting();
     const fullest = purges.writes.size > 0 ? purges.siteToCompact() : undefined;
     for (const site of [...purges.writes.overflowed(), ...(fullest ? [fullest] : [])]) this.#trySite(site);

@@ -121,6 +121,8 @@ export class WriteReports {
     this.#budgets.set(from, budget);
     if (!budget.take(clock.monotonic(), stored.length)) return false;
     await forEachOf(stored, READS_MAX, (write) => this.#end(write, timeOf(write)));
+    // The peer forgets what this PoP confirms.
+    if (stored.length > 0) await this.#deps.writes.save();
     return true;
   }
 
@@ -137,5 +139,6 @@ export class WriteReports {
     const isPurged = await this.#purge(write);
     for (const replica of older)
       if (!isPurged || index.validity(replica) === 'valid') await index.drop(replica.key16, replica.variant);
+    this.#deps.writes.deletions.add(write.key16);
   }
 }

@@ -23,6 +23,7 @@ static void at_file(int fd) {
 ssize_t pread64(int fd, void *to, size_t n, off64_t at) { at_file(fd); return REAL(pread64)(fd, to, n, at); }
 ssize_t pwrite64(int fd, const void *from, size_t n, off64_t at) { at_file(fd); return REAL(pwrite64)(fd, from, n, at); }
 ssize_t pwritev64(int fd, const struct iovec *from, int n, off64_t at) { at_file(fd); return REAL(pwritev64)(fd, from, n, at); }
+ssize_t write(int fd, const void *from, size_t n) { at_file(fd); return REAL(write)(fd, from, n); }
 int fsync(int fd) { at_file(fd); return REAL(fsync)(fd); }
 int fdatasync(int fd) { at_file(fd); return REAL(fdatasync)(fd); }
 int rename(const char *from, const char *to) { at_path(from); return REAL(rename)(from, to); }

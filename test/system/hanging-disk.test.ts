@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, type TestContext } from 'vitest';
 import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin } from '../e2e/origin.ts';
@@ -14,6 +14,51 @@ const filesOf = (name: string): string[] =>
     Array.from({ length: bytes > 100_000 ? 1 : 8 }, (_, at) => `/${bytes}/${name}-${at}`),
   );
 
+/** Starts a PoP with these disks. While `flag` exists, the one named `bad` hangs, or else the data directory. */
+async function start(
+  onTestFinished: TestContext['onTestFinished'],
+  names: readonly string[],
+  flags: readonly string[] = [],
+) {
+  const root = scratch(onTestFinished);
+  const [bad, flag, library] = [join(root, 'bad'), join(root, 'flag'), join(root, 'hang.so')];
+  await promisify(execFile)('cc', ['-shared', '-fPIC', '-o', library, SOURCE, '-ldl']);
+  for (const name of names) mkdirSync(join(root, name));
+  const origin = await startOrigin();
+  origin.sizeOf = (path) => Number(path.split('/')[1]);
+  const disks = names.flatMap((name) => ['--storage-disks', `${join(root, name)}=400MiB`]);
+  const launch = () =>
+    startDaemon(
+      names.includes('bad') ? join(root, 'data') : bad,
+      ['--origin', origin.url, '--http-own-requests', 'off', ...disks, ...flags],
+      undefined,
+      ['env', `LD_PRELOAD=${library}`, `HANGING_DISK=${bad}/`, `HANGING_FLAG=${flag}`],
+    );
+  let pop = await launch();
+  onTestFinished(async () => void (await Promise.all([pop.stop('SIGKILL'), origin.close()])));
+  const send = (path: string, method = 'GET') =>
+    http({ url: `${pop.ready.http}${path}`, method, headers: { host: 'www.test' } });
+  /** Also checks the bodies. */
+  const areHits = async (paths: readonly string[]): Promise<boolean> => {
+    const hits = paths.map(async (path) => {
+      const { body, headers } = await send(path);
+      expect(body.equals(bodyOf(path, origin.versions.get(path) ?? 1, origin.sizeOf(path))), path).toBe(true);
+      return headers['cache-status']?.includes('; hit');
+    });
+    return (await Promise.all(hits)).every(Boolean);
+  };
+  const problems = async () => (await pop.rpc<Result<'status'>>('status')).problems;
+  const isNamed = async () =>
+    (await problems()).some(({ code, subject }) => code === 'DISK_FAILED' && subject === bad);
+
+  const restart = async (signal?: 'SIGKILL') => {
+    await pop.stop(signal);
+    rmSync(flag, { force: true });
+    pop = await launch();
+  };
+  return { bad, flag, origin, send, areHits, problems, isNamed, restart, stop: () => pop.stop() };
+}
+
 describe.runIf(installed('cc'))('A PoP whose disk hangs', () => {
   it.concurrent.for([
     { what: 'one of two disks', names: ['bad', 'good'] },
@@ -21,46 +66,12 @@ describe.runIf(installed('cc'))('A PoP whose disk hangs', () => {
     { what: 'the data directory', names: [] },
   ])(
     'serves without $what, and keeps its responses',
-    { timeout: 150_000 },
+    { timeout: 240_000 },
     async ({ names }, { onTestFinished }) => {
-      const root = scratch(onTestFinished);
-      const [bad, flag, library] = [join(root, 'bad'), join(root, 'flag'), join(root, 'hang.so')];
-      await promisify(execFile)('cc', ['-shared', '-fPIC', '-o', library, SOURCE, '-ldl']);
-      for (const name of names) mkdirSync(join(root, name));
-      const origin = await startOrigin();
-      origin.sizeOf = (path) => Number(path.split('/')[1]);
-      const disks = names.flatMap((name) => ['--storage-disks', `${join(root, name)}=400MiB`]);
-      const launch = () =>
-        startDaemon(
-          names.length > 0 ? join(root, 'data') : bad,
-          ['--origin', origin.url, '--http-own-requests', 'off', ...disks],
-          undefined,
-          ['env', `LD_PRELOAD=${library}`, `HANGING_DISK=${bad}/`, `HANGING_FLAG=${flag}`],
-        );
-      let pop = await launch();
-      onTestFinished(async () => void (await Promise.all([pop.stop('SIGKILL'), origin.close()])));
-      const send = (path: string, method = 'GET') =>
-        http({ url: `${pop.ready.http}${path}`, method, headers: { host: 'www.test' } });
-      /** Also checks the bodies. */
-      const areHits = async (paths: readonly string[]): Promise<boolean> => {
-        const hits = paths.map(async (path) => {
-          const { body, headers } = await send(path);
-          expect(body.equals(bodyOf(path, origin.versions.get(path) ?? 1, origin.sizeOf(path))), path).toBe(
-            true,
-          );
-          return headers['cache-status']?.includes('; hit');
-        });
-        return (await Promise.all(hits)).every(Boolean);
-      };
-      const isNamed = async () =>
-        (await pop.rpc<Result<'status'>>('status')).problems.some(
-          ({ code, subject }) => code === 'DISK_FAILED' && subject === bad,
-        );
-
+      const { bad, flag, origin, send, areHits, isNamed, stop, restart } = await start(onTestFinished, names);
       const [kept, read, written] = [filesOf('kept'), filesOf('read'), filesOf('written')];
       await until('all are stored', () => areHits([...kept, ...read, ...written]));
-      await pop.stop();
-      pop = await launch();
+      await restart();
       await areHits(['/5000/first']);
       // Drops the files from the page cache.
       await promisify(execFile)('find', [
@@ -82,7 +93,54 @@ describe.runIf(installed('cc'))('A PoP whose disk hangs', () => {
       await until('the disk is used', async () => !(await isNamed()));
       expect(await areHits(kept)).toBe(true);
       await until('it stores again', () => areHits([...read, ...written]));
-      expect(await pop.stop()).toBe(0);
+      expect(await stop()).toBe(0);
     },
   );
+
+  it.concurrent('replaces responses without its database', { timeout: 240_000 }, async ({
+    onTestFinished,
+  }) => {
+    const { flag, origin, send, areHits, problems, stop } = await start(onTestFinished, ['good']);
+    const paths = filesOf('replaced');
+    const isUnwritable = async () => (await problems()).some(({ code }) => code === 'PURGES_UNWRITABLE');
+    origin.maxAge = 0;
+    for (const version of [1, 2, 3, 4, 5]) {
+      if (version === 3) writeFileSync(flag, '');
+      if (version === 5) await until('the database is named', isUnwritable);
+      for (const path of paths) origin.versions.set(path, version);
+      await areHits(paths);
+      await send('/0/beacon', 'POST');
+    }
+    rmSync(flag);
+    await until('the database is used', async () => !(await isUnwritable()));
+    expect(await stop()).toBe(0);
+  });
+
+  it.concurrent('serves while it evicts', { timeout: 240_000 }, async ({ onTestFinished }) => {
+    const { flag, areHits, isNamed, stop } = await start(onTestFinished, [], ['--storage-budget', '32MiB']);
+    for (let round = 0; round < 10; round += 1) await areHits(filesOf(`old${round}`));
+    const misses = ['a', 'b', 'c', 'd'].flatMap(filesOf).map((path) => areHits([path]));
+    await Promise.race(misses);
+    writeFileSync(flag, '');
+    await Promise.all([...misses, areHits(filesOf('new'))]);
+    await until('the disk is named', isNamed);
+    await areHits(filesOf('later'));
+    rmSync(flag);
+    await until('it stores again', () => areHits(filesOf('last')));
+    expect(await stop()).toBe(0);
+  });
+
+  it.concurrent('applies writes again after a kill', { timeout: 240_000 }, async ({ onTestFinished }) => {
+    const { flag, origin, send, areHits, restart } = await start(onTestFinished, ['bad']);
+    const [kept, written] = [filesOf('kept'), filesOf('written')];
+    await until('all are stored', () => areHits([...kept, ...written]));
+    await restart();
+    await areHits(written);
+    writeFileSync(flag, '');
+    for (const path of written) origin.versions.set(path, 2);
+    await Promise.all(written.map((path) => send(path, 'PUT')));
+    await restart('SIGKILL');
+    await areHits(written);
+    expect(await areHits(kept)).toBe(true);
+  });
 });

@@ -121,7 +121,7 @@ export class ReplicaStore implements ReplicaIndex {
     this.#blobs = blobs;
     this.#world = world;
     this.#entries = entries;
-    this.#tables = new CatalogueTables(deps.database);
+    this.#tables = new CatalogueTables(deps.database, clock);
     this.#utility = new UtilityArchive({ learned, yieldTurn, log, metrics });
     this.catalogue = new Catalogue({
       self,
@@ -372,6 +372,16 @@ export class ReplicaStore implements ReplicaIndex {
 
   async drop(key16: Key16, variant: string): Promise<void> {
     await this.commit(this.catalogue.drop(variantId(key16, variantHash(variant)))).catch(() => undefined);
+  }
+
+  /** See `Entries.discard`. It leaves the replicas in memory, so call it only before anything is served. */
+  discard(key16: Key16): void {
+    this.#entries.discard(key16);
+  }
+
+  /** See `Entries.sync`. */
+  sync(): Promise<void> {
+    return this.#entries.sync();
   }
 
   release(content: BlobHash): void {

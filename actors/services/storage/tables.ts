@@ -8,8 +8,10 @@ import {
   type SiteId,
 } from '../../../protocol/core/ids.ts';
 import { type Blobs, chunkHashOf } from '../../../protocol/core/ports/blobs.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Database, Table, TableSpec, TableWrite } from '../../../protocol/core/ports/database.ts';
 import { type Entry, type EntryBlob, MAX_RECORD_BYTES } from '../../../protocol/core/ports/entries.ts';
+import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import type { Provenance, Replica } from '../../../protocol/core/replica.ts';
 import { decode, decodeOwn, encode } from '../../../protocol/core/wire/codec.ts';
 import { replicaFields, replicaStatus, replicaTags } from '../../../protocol/core/wire/http-metadata.ts';
@@ -209,6 +211,8 @@ export type TableRow = Exclude<CatalogueWrite, { readonly table: 'replicas' }>;
 
 /** Rows that may wait until `flush`. A longer batch would stall the event loop. */
 const WAITING_ROWS_MAX = 256;
+/** Longest wait for a batch, real ms. */
+const WAIT_MS = 5_000;
 
 /** Writes the catalogue's versions to the database in batches. */
 export class CatalogueTables {
@@ -217,20 +221,25 @@ export class CatalogueTables {
   #waiting = new Map<string, TableRow>();
   #next: Promise<void> | undefined;
   #current: Promise<void> = Promise.resolve();
+  readonly #database: Database;
+  readonly #clock: Clock;
 
-  constructor(database: Database) {
+  constructor(database: Database, clock: Clock) {
+    this.#database = database;
+    this.#clock = clock;
     this.versions = database.table(VERSIONS);
   }
 
   /**
    * Resolves after fsync, unless all rows `mayWait`: each new file would otherwise cost one. Throws `STORE_*`; the rows
-   * are then retried with the next batch.
+   * are then retried with the next batch. Clients wait for this, so it also resolves if the disk is late.
    */
   write(writes: readonly TableRow[]): Promise<void> | undefined {
     if (writes.length === 0) return undefined;
     for (const write of writes) this.#waiting.set(write.key, write);
     const mayWait = this.#waiting.size < WAITING_ROWS_MAX && writes.every((write) => write.mayWait);
-    return mayWait ? undefined : this.#nextBatch();
+    if (mayWait || (this.#next && this.#database.isHanging)) return undefined;
+    return atMost(this.#clock, WAIT_MS, this.#nextBatch());
   }
 
   /** Writes one batch at a time, so that an old row never overwrites a newer one. */

@@ -71,6 +71,8 @@ export class Evictor {
   readonly #log: SegmentLog;
   readonly #space: DiskSpace;
   #step: Promise<boolean> | undefined;
+  /** Number of the last segment whose cleaning has begun. */
+  #cleaned = 0;
   #isRunning = false;
   #isStopped = false;
   /** Bytes freed so far, and the number that the last caller of `free` waits for. */
@@ -110,14 +112,23 @@ export class Evictor {
   }
 
   /** See `Entries.compact`. */
-  async compact(): Promise<void> {
-    for (;;) {
+  compact(): Promise<void> {
+    return this.#cleanUpTo(this.#inherited);
+  }
+
+  /** Cleaning evicts without deletions, so a crash brings those entries back until this resolves. Throws `STORE_*`. */
+  finishCleaning(): Promise<void> {
+    return this.#cleanUpTo(this.#cleaned);
+  }
+
+  async #cleanUpTo(last: number): Promise<void> {
+    while ((this.#log.oldest?.number ?? Number.POSITIVE_INFINITY) <= last) {
       // Evictions go first, because writers may wait for them.
       await this.#step;
       if (this.#step) continue;
       if (this.#isStopped) throw new PresageError('CANCELLED');
       const { oldest } = this.#log;
-      if (!oldest || oldest.number > this.#inherited) return;
+      if (!oldest || oldest.number > last) return;
       const step = this.#clean(oldest, KEEP_ALL).then(() => true);
       await this.#next(() => step);
       await step;
@@ -238,6 +249,7 @@ export class Evictor {
   async #clean(segment: Segment, floor: number): Promise<boolean> {
     const { table, policy, evict } = this.#host;
     const log = this.#log;
+    this.#cleaned = segment.number;
     const isAwaited = this.#freed < this.#promised;
     let room = (isAwaited && floor !== KEEP_ALL ? KEPT_SHARE : 1) * segment.bytes;
     let keptBytes = 0;

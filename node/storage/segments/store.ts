@@ -118,6 +118,8 @@ export class SegmentStore implements Entries {
   readonly #waiting = new Set<Promise<void>>();
   /** While the table loads: the keys that have changed since the start, so that their rows on disk are outdated. */
   #changed: KeyHashSet | undefined = new KeyHashSet();
+  /** Likewise, the tags that were discarded. */
+  readonly #discarded = new Set<number>();
   /** Resolves when the counts are neither being restored nor saved. */
   #counting: Promise<void>;
   #cancelSave: (() => void) | undefined;
@@ -351,7 +353,16 @@ export class SegmentStore implements Entries {
   }
 
   discard(key16: Key16): void {
+    if (this.#isLoading) this.#discarded.add(tagOf(key16));
     for (const place of this.#table.withTag(tagOf(key16))) void this.#remove(place, 'damaged', true);
+  }
+
+  async sync(): Promise<void> {
+    await this.#loading;
+    for (const log of this.#working) {
+      await this.#evictors[log.number]?.finishCleaning();
+      await log.flush(true);
+    }
   }
 
   use(key: EntryKey): void {
@@ -552,6 +563,7 @@ export class SegmentStore implements Entries {
   async #load(logs: readonly SegmentLog[], missed?: Missed): Promise<void> {
     await Promise.all(logs.map((log) => this.#loadLog(log, missed)));
     this.#changed = undefined;
+    this.#discarded.clear();
   }
 
   /** Loads a log from the newest row to the oldest. Only the first row of each key counts. */
@@ -587,7 +599,9 @@ export class SegmentStore implements Entries {
     if (known && this.#logOf(known) === log) return;
     // What another disk has got during an absence is newer.
     const isOutdated =
-      this.#changed?.has(row) || (missed && (known !== undefined || missed.isWritten(row.tag)));
+      this.#changed?.has(row) ||
+      this.#discarded.has(row.tag) ||
+      (missed && (known !== undefined || missed.isWritten(row.tag)));
     if (!known && !isOutdated && !this.#table.isFull) {
       const blob = row.blob ? this.#options.policy.blobs.refer(row.blob, log.number) : 0;
       this.#table.add(row, position, row.units, blob);

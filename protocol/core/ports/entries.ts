@@ -125,6 +125,8 @@ export interface Entries {
   delete(key: EntryKey): Promise<void>;
   /** Removes all that `get` would read for a resource, without waiting for the disk. */
   discard(key16: Key16): void;
+  /** Resolves when no crash can bring back an entry that has been removed so far. Throws `STORE_*`. */
+  sync(): Promise<void>;
   /** Counts a use of an entry. */
   use(key: EntryKey): void;
   /** Whether an entry exists and has this blob. */

@@ -209,6 +209,28 @@ describe('A write through one PoP', () => {
     expect(await read(NEIGHBOR, '/a', '/b', '/other')).toEqual(['v3', 'v3', 'v1']);
   });
 
+  it('is reported after a power failure that follows its response', async () => {
+    await start({ shield: 'off' });
+    for (const path of numbered(6, '/lost')) {
+      await store(NEIGHBOR, path);
+      cluster.running(FAR).store.replicas.catalogue.peers.holders = () => [];
+      await finish(begin(FAR, 'PUT', path).then(() => cluster.pop(FAR).crash()));
+      await cluster.add(FAR, 5_000);
+      connect(FAR);
+      expect(await read(NEIGHBOR, path)).toEqual(current([path]));
+    }
+  });
+
+  it('is not applied again after a crash, once its deletion is durable', async () => {
+    await start({ shield: 'off' });
+    await send(FAR, 'PUT', '/a');
+    await store(FAR, '/a');
+    await cluster.wait(2_000);
+    cluster.pop(FAR).crash();
+    await cluster.add(FAR, 5_000);
+    expect(cluster.running(FAR).store.replicas.usage().replicas).toBe(1);
+  });
+
   it('applies to its own PoP while its purge has to wait', async () => {
     await start();
     await store(NEIGHBOR, '/page', '/page?_rsc=1');
