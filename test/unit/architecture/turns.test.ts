@@ -3,8 +3,8 @@ import { describe, expect, it } from 'vitest';
 import { filesOutOfTurn, inTurn, SLOW_FILES } from '../../support/turns.ts';
 
 describe('The tests that take turns in CI', () => {
-  it('exist, and each runs in exactly one of eleven successive turns', () => {
-    const turns = Array.from({ length: 11 }, (_, at) => String(100 + at));
+  it('exist, and each runs in exactly one of twelve successive turns', () => {
+    const turns = Array.from({ length: 12 }, (_, at) => String(100 + at));
     for (const file of SLOW_FILES) {
       expect(existsSync(file), file).toBe(true);
       expect(
