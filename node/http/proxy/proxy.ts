@@ -94,11 +94,11 @@ export class OriginProxy {
 
   async #drop(site: Site, changes: readonly Change[]): Promise<void> {
     const { deps, equivalentUrls } = this.#context;
-    const purged = deps.written?.(changes);
     const all = changes.flatMap((one) => [
       one,
       ...equivalentUrls.of(one.key, one.key16).map(({ key16 }) => ({ ...one, key16 })),
     ]);
+    const purged = deps.written?.(all);
     for (const change of all) this.#fills.invalidate(site, change);
     for (const { key16, isOnlyNamed } of all) {
       const wasStored = deps.index.has(key16);

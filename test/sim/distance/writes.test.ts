@@ -16,7 +16,7 @@ afterEach(() => cluster.stop());
 const origin = { version: 1, isTagFixed: false, readMs: 5, bodyMs: 0, writeStatus: 204, reads: 0 };
 
 const originOn = (clock: Clock): Pick<OriginClient, 'fetch'> => ({
-  async fetch({ method, headers }: OriginRequest) {
+  async fetch({ method, path, headers }: OriginRequest) {
     const requestedAt = clock.now();
     const isRead = method === 'GET';
     if (isRead) origin.reads += 1;
@@ -35,6 +35,7 @@ const originOn = (clock: Clock): Pick<OriginClient, 'fetch'> => ({
       headers: [
         ['etag', etag],
         ['cache-control', 'max-age=3600'],
+        ...(path.startsWith('/alike') ? [['no-vary-search', 'params'] as const] : []),
       ],
       requestedAt,
       receivedAt: clock.now(),
@@ -87,6 +88,14 @@ async function store(pop: number, ...paths: string[]): Promise<void> {
 }
 
 describe('A write through one PoP', () => {
+  it('ends the response of an equivalent URL at the others too', async () => {
+    await start();
+    for (const pop of [FAR, NEAR]) await store(pop, '/alike?from=1');
+    await send(NEAR, 'POST', '/alike?from=2');
+    await cluster.wait(2_000);
+    for (const pop of [NEAR, FAR]) expect(await read(pop, '/alike?from=1')).toEqual(['v2']);
+  });
+
   it.each([
     ['PUT', '/a', [], ['/a']],
     ['DELETE', '/a', [], ['/a']],
