@@ -12,7 +12,7 @@ const FLUSH_MS = 5000;
 const EXIT_MS = 500;
 
 /** Threads that wait for disks. A busy event loop needs many, however few cores there are (`storage/disks/calls.ts`). */
-const FILE_THREADS = 256;
+const FILE_THREADS = { max: 256, shareOfTasks: 1 / 4 };
 
 const { engines } = nodeModule.createRequire(import.meta.url)('../package.json');
 const required: string = engines.node.replace('>=', '');
@@ -49,9 +49,12 @@ function compileCache(): string | undefined {
 async function main(): Promise<void> {
   // A reload must not end a daemon that is still starting, or already closing.
   if (process.argv[2] === 'start') process.on('SIGHUP', () => undefined);
-  // Node reads this when it first needs such a thread.
-  if (process.argv[2] === 'start' && process.env.UV_THREADPOOL_SIZE === undefined)
-    process.env.UV_THREADPOOL_SIZE = String(FILE_THREADS);
+  // Node reads this when it first needs such a thread, and aborts if it cannot create them all.
+  if (process.argv[2] === 'start' && process.env.UV_THREADPOOL_SIZE === undefined) {
+    const { allowedTasks } = await import('./config/cgroups.ts');
+    const allowed = Math.ceil(FILE_THREADS.shareOfTasks * allowedTasks());
+    process.env.UV_THREADPOOL_SIZE = String(Math.min(FILE_THREADS.max, allowed));
+  }
   const cache = compileCache();
   if (cache) {
     nodeModule.enableCompileCache(cache);

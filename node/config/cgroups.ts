@@ -15,6 +15,9 @@ export const usableCores = (): number => Math.min(availableParallelism(), coresO
 export const machineBytes = (): number =>
   lowest([totalmem(), process.constrainedMemory(), bytesOfCgroups(textOf)]);
 
+/** Returns the number of processes and threads that the control groups allow, which may be infinite. */
+export const allowedTasks = (): number => tasksOfCgroups(textOf);
+
 export function coresOfCgroups(read: ReadText): number {
   const quotas = foldersOf('cpu', read).map((folder) => {
     const text =
@@ -33,11 +36,14 @@ export const bytesOfCgroups = (read: ReadText): number =>
     ),
   );
 
+export const tasksOfCgroups = (read: ReadText): number =>
+  lowest(foldersOf('pids', read).map((folder) => Number(read(`${folder}/pids.max`))));
+
 /** An absent limit reads as 0, −1 or NaN. */
 const lowest = (limits: readonly number[]): number => Math.min(...limits.filter((limit) => limit > 0));
 
 /** Returns the folders of the process's group and of those above it. A container sees its own group as the root. */
-function foldersOf(controller: 'cpu' | 'memory', read: ReadText): string[] {
+function foldersOf(controller: 'cpu' | 'memory' | 'pids', read: ReadText): string[] {
   const groups = read('/proc/self/cgroup');
   const v1 = new RegExp(`^\\d+:(?:\\w+,)*${controller}(?:,\\w+)*:(.*)$`, 'm').exec(groups);
   const names = (v1 ?? /^0::(.*)$/m.exec(groups))?.[1]?.split('/') ?? [];

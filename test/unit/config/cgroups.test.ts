@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { bytesOfCgroups, coresOfCgroups } from '../../../node/config/cgroups.ts';
+import { bytesOfCgroups, coresOfCgroups, tasksOfCgroups } from '../../../node/config/cgroups.ts';
 
 it.each([
   ['Docker', '5:cpuset:/\n4:cpu,cpuacct:/docker/1f\n', { '': 250_000 }, 2],
@@ -18,6 +18,7 @@ it.each([
 
 it.each([
   ['a slice', bytesOfCgroups, '0::/a/b', { 'a/memory.max': '512', 'a/b/memory.max': 'max' }, 512],
+  ['TasksMax', tasksOfCgroups, '0::/a/b', { 'a/pids.max': '100', 'a/b/pids.max': 'max' }, 100],
   ['MemoryHigh', bytesOfCgroups, '0::/a/b', { 'a/memory.high': '256', 'a/b/memory.max': '512' }, 256],
   ['a pod in v1', bytesOfCgroups, '3:memory:/a/b\n0::/c', { 'memory/a/memory.limit_in_bytes': '512' }, 512],
   [
