@@ -90,10 +90,10 @@ async function store(pop: number, ...paths: string[]): Promise<void> {
 describe('A write through one PoP', () => {
   it('ends the response of an equivalent URL at the others too', async () => {
     await start();
-    for (const pop of [FAR, NEAR]) await store(pop, '/alike?from=1');
+    for (const pop of [FAR, NEAR]) await store(pop, '/alike');
     await send(NEAR, 'POST', '/alike?from=2');
     await cluster.wait(2_000);
-    for (const pop of [NEAR, FAR]) expect(await read(pop, '/alike?from=1')).toEqual(['v2']);
+    for (const pop of [FAR, NEAR]) expect(await read(pop, '/alike')).toEqual(['v2']);
   });
 
   it.each([
