@@ -136,9 +136,15 @@ export async function startWordPress(stage: Stage, plugin = '') {
   const reset = () =>
     php(`global $wpdb;
       foreach ($wpdb->tables() as $table) {
-        $wpdb->query("create table if not exists saved_$table select * from $table");
-        $wpdb->query("truncate $table");
-        $wpdb->query("insert into $table select * from saved_$table");
+        $queries = [
+          "create table if not exists saved_$table select * from $table",
+          // A background request of a PoP could otherwise add a row in between, whose key would fail the insert.
+          "lock tables $table write, saved_$table read",
+          "truncate $table",
+          "insert into $table select * from saved_$table",
+          "unlock tables",
+        ];
+        foreach ($queries as $query) if ($wpdb->query($query) === false) throw new Exception($wpdb->last_error);
       }`);
 
   return { port, php, publish, addPlugin, reset };
