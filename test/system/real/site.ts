@@ -78,7 +78,10 @@ export async function untilCopied(pops: readonly Daemon[], urls: readonly string
       if (steps.some(({ step, code }) => step === 'transfer' && (code === null || code === 'left-to-client')))
         return true;
       // A parent has fetched it for the replica of another PoP, without a transfer of its own.
-      if (steps.some(({ step, facts }) => step === 'serving' && facts.source === 'plan')) return true;
+      if (steps.some(({ step, facts }) => step === 'serving' && facts.source === 'plan')) {
+        const { slices, storedSlices } = await pop.rpc<Result<'tag'>>('tag', { resource });
+        return storedSlices === slices;
+      }
       throw new Error(JSON.stringify(steps));
     });
 }
@@ -149,8 +152,12 @@ export class Site {
       requests.some((earlier) => earlier.at < one.at && pathOf(earlier) === pathOf(one));
     // A path that is fetched for every client is the least likely to have been repeated by chance.
     const timesOf = (one: Relayed) => requests.filter((other) => pathOf(other) === pathOf(one)).length;
-    // The reloads of a playlist differ only in their queries.
-    const isExact = (one: Relayed) => requests.some(({ at, target }) => at < one.at && target === one.target);
+    // The reloads of a playlist differ only in their queries, and slices in their ranges.
+    const isExact = (one: Relayed) =>
+      requests.some(
+        ({ at, target, headers }) =>
+          at < one.at && target === one.target && headers.range === one.headers.range,
+      );
     const repeats = recent
       .filter(isRepeat)
       .sort(

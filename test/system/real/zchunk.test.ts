@@ -75,13 +75,14 @@ describe.runIf(IS_LONG && installed('nginx', 'rpmbuild', 'createrepo_c', 'zckdl'
       const path = await publish('cold', 2);
       const { first, second, elsewhere } = await site.runs('zckdl', () => download(path, earlier), way);
       const fetched = first.listing.split('\n');
-      expect(new Set(fetched).size).toBe(fetched.length);
+      expect(new Set(fetched).size, first.listing).toBe(fetched.length);
       expect([second.listing, elsewhere.listing]).toEqual(['', '']);
       expect(second.hits).toBe(second.clients);
     });
 
     it('is replicated, and then updated by hundreds of ranges without the origin', async () => {
       const { pops } = site.cluster;
+      site.move(way, 0);
       const first = await publish('watched', 1);
       const index = `${way.url}/watched/repodata/repomd.xml`;
       await (await fetch(index)).text();
