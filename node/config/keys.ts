@@ -124,7 +124,7 @@ export const KEYS = {
   'http.staleIfError': key(
     KINDS.duration,
     '24h',
-    'How long a stale response may be served while the origin fails, unless it or its site has a limit, or it forbids that. It covers no link that may have expired. SIGHUP reloads it.',
+    'How long a stale response may be served while the origin fails, unless it or its site has a limit, or it forbids that. It excludes URLs that look like signed links, and most with a query. SIGHUP reloads it.',
   ),
   'http.clientAddress': key(
     KINDS.clientAddress,

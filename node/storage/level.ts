@@ -24,8 +24,8 @@ import {
 import { reasonOf, storeError } from './leveldb/errors.ts';
 import { type RawWrite, Reserve } from './leveldb/reserve.ts';
 
-// On a disk that hangs, the database takes few threads of the pool, and its reads fail after their deadline. Writes have
-// none: one that has begun cannot be cancelled, and its caller must know what is on disk. They wait, and keep their order.
+// On a disk that hangs, the database takes few threads of the pool, and its reads fail after their deadline. Writes wait
+// in order and without a deadline, because they cannot be cancelled, and their callers must know what is on disk.
 
 /** Key prefix of quarantined records. All numbers in `TABLES` must be lower. */
 const QUARANTINE_PREFIX = 0xff;

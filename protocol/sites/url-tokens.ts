@@ -11,7 +11,7 @@ const UNBROKEN = /[a-z]{24}|[A-Z]{24}|\d{24}/;
 /** Words seldom change between digits, small letters and capitals. Random text does so all the time. */
 const CHANGE = /\d(?=[A-Za-z])|[A-Za-z](?=\d)|[a-z](?=[A-Z])/g;
 const CHANGES_MIN = 4;
-/** What people write: a short code, a size, or words and a number. A token of 16 characters may have few changes by chance. */
+/** Matches a short code, an image size, or words with a number. It rejects most short tokens that `isRandom` misses. */
 const READABLE = /^(?:\w{0,6}|\d+x\d+|(?:[a-z]*(?:[A-Z][a-z]{2,})*|[A-Z]+)\d*)$/;
 /** Seconds or milliseconds since 1970. A signed link states when it was made, or when it expires. */
 const UNIX_TIME = /(?<![a-z\d])[12]\d{9}(?:\d{3})?(?![a-z\d])/i;

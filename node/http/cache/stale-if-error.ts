@@ -14,8 +14,8 @@ import type { StoredResponse } from './stored-response.ts';
 // are within its limit. That comes from `stale-if-error` or a rule, or else from the default of the PoP.
 //
 // - The default does not apply to a response that forbids stale use, as with `must-revalidate`.
-// - Nor does it apply to a link that may have expired: one that seems to have a token or a time, or one with any query,
-//   unless a rule gave it its lifetime.
+// - Nor does it apply to a URL that seems to have a token or a time, because such a link may have expired.
+// - Nor does it apply to a URL with any other query, unless a rule gave it its lifetime.
 // - Nor does it apply to a response that a peer has sent after its expiry. The origin may have withdrawn it since.
 // - A purged response is never served stale on error, and neither is a stored server error.
 // - An expired response is dropped once the origin has deleted it or made it private (`fills/withdrawals.ts`).

@@ -16,7 +16,7 @@ export interface Mark {
 export const NOBODY = 0;
 /** Distance between two stamps. It is prime, so that bytes from a wrong offset differ. */
 const STAMP_BYTES = 499;
-/** What precedes the token of a signed link that no cache knows: a parameter, or a signature in the path. */
+/** Prefixes of tokens that no cache knows by name. One is in the query, and the other in the path. */
 export const UNKNOWN_LINKS = ['?st=', '/5e814704a28d9bc1914ff19fa0c4a00a/'];
 
 const MARK = new RegExp(`${TOKEN_PREFIX}-([a-z]+)-(\\d+)-(\\w+)-`, 'g');

@@ -5,7 +5,7 @@ import { bodyOf, markOf, marksIn, UNKNOWN_LINKS } from './marks.ts';
 import { type Extra, type Login, type Page, type Purge, type Step, tagOf, type Visit } from './plot.ts';
 import type { Exchange, Received, Recording, Request } from './record.ts';
 
-/** What precedes the token of a signed link: a usual parameter, and those of nginx, Akamai and Cloudflare. */
+/** Parameters of signed links: a usual one, and those of nginx, Akamai and Cloudflare. */
 const KNOWN_LINKS = ['?token=', '?md5=', '?hdntl=', '?verify='];
 
 /** The caches on which a plot is played. */
