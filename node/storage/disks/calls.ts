@@ -33,9 +33,9 @@ interface Call {
 
 /** The calls of one thread to one disk. */
 export class DiskCalls {
+  /** This disk's share of the pool. */
+  runningMax: number;
   readonly #path: string;
-  readonly #runningMax: number;
-  readonly #usual: number;
   readonly #running = new Set<Call>();
   readonly #waiting = new Set<Call>();
   readonly #cleanups: (() => Promise<unknown>)[] = [];
@@ -44,8 +44,11 @@ export class DiskCalls {
 
   constructor(path: string, runningMax: number) {
     this.#path = path;
-    this.#runningMax = runningMax;
-    this.#usual = Math.min(USUAL_CALLS, runningMax);
+    this.runningMax = runningMax;
+  }
+
+  get #usual(): number {
+    return Math.min(USUAL_CALLS, this.runningMax);
   }
 
   get isHanging(): boolean {
@@ -90,7 +93,7 @@ export class DiskCalls {
     const [oldest = call] = this.#running;
     this.#running.delete(call);
     const limit =
-      oldest.ticks <= PROMPT_TICKS ? Math.min(this.#runningMax, this.#running.size + 2) : this.#usual;
+      oldest.ticks <= PROMPT_TICKS ? Math.min(this.runningMax, this.#running.size + 2) : this.#usual;
     for (const next of this.#waiting) {
       if (this.#running.size >= limit) break;
       this.#waiting.delete(next);
@@ -114,7 +117,7 @@ export class DiskCalls {
   }
 }
 
-/** Shares of the pool: for a disk in the main thread, for that disk in all other threads, and for reads of the database. */
+/** Shares of the pool: for the disks in the main thread, for the disks in all other threads, and for reads of the database. */
 const SHARES = { main: 1 / 2, others: 1 / 4, database: 1 / 16 };
 
 export function threadsFor(user: keyof typeof SHARES): number {
@@ -125,12 +128,14 @@ export function threadsFor(user: keyof typeof SHARES): number {
 /** The pool belongs to the process, so all users of a directory must share its calls. */
 const known = new Map<string, DiskCalls>();
 
-/** Returns the calls to a directory of the store. */
+/** Returns the calls to a directory of the store. The directories divide their share, because all may hang at once. */
 export function callsTo(directory: string): DiskCalls {
   const path = resolve(directory);
   let calls = known.get(path);
   if (!calls) {
-    calls = new DiskCalls(path, threadsFor(isMainThread ? 'main' : 'others'));
+    const share = Math.max(1, Math.floor(threadsFor(isMainThread ? 'main' : 'others') / (known.size + 1)));
+    for (const other of known.values()) other.runningMax = share;
+    calls = new DiskCalls(path, share);
     known.set(path, calls);
   }
   return calls;

@@ -1,5 +1,5 @@
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { DiskCalls, isHang } from '../../../node/storage/disks/calls.ts';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { callsTo, DiskCalls, isHang } from '../../../node/storage/disks/calls.ts';
 
 describe('The calls to a disk', () => {
   beforeEach(() => void vi.useFakeTimers());
@@ -29,6 +29,17 @@ describe('The calls to a disk', () => {
       await vi.advanceTimersByTimeAsync(0);
     }
     expect(counts).toEqual(expected);
+  });
+
+  it('leave half of the pool free when all disks hang', () => {
+    vi.stubEnv('UV_THREADPOOL_SIZE', '256');
+    onTestFinished(() => void vi.unstubAllEnvs());
+    let running = 0;
+    const disks = Array.from({ length: 12 }, (_, disk) => callsTo(`disk${disk}`));
+    for (const calls of disks)
+      for (let left = 100; left > 0; left -= 1) void calls.run(() => new Promise(() => (running += 1)));
+    expect(running).toBeGreaterThanOrEqual(disks.length);
+    expect(running).toBeLessThanOrEqual(128);
   });
 
   it('fail while one is overdue, and clean up when it has returned', async () => {
