@@ -25,7 +25,7 @@ const isPlain = (run: string): boolean =>
   !isRandom(run) && run.split(/[_+-]|%../).every((part) => READABLE.test(part));
 
 export const replaceTokens = (url: string, replace: (token: string) => string): string =>
-  url.replace(LONG_RUN, (run) => (isRandom(run) ? replace(run) : run));
+  url.replace(LONG_RUN, (run) => (isPlain(run) ? run : replace(run)));
 
 /** Whether `host/path?query` may be a link that expires. In doubt, it may. */
 export function mayExpire(url: string): boolean {

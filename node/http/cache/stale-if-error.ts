@@ -58,12 +58,11 @@ export class StaleIfErrorPolicy {
   /** Returns for how long after its expiry a response may be served, seconds, or `undefined` if it forbids that. */
   limitOf(stored: StoredResponse): number | undefined {
     const { limits, replica } = stored;
+    if (limits.ifError !== undefined || limits.forbidden) return limits.ifError;
     const { provenance } = replica;
     const cameStale = provenance?.signature && !stored.fresh(this.#deps.demand.at(provenance.acceptedAt));
     const mayHaveToken =
       (replica.key.includes('?') && stored.rule === undefined) || mayExpire(fileKeyOf(replica.key));
-    return (
-      limits.ifError ?? (limits.forbidden || cameStale || mayHaveToken ? undefined : this.defaultSeconds)
-    );
+    return cameStale || mayHaveToken ? undefined : this.defaultSeconds;
   }
 }

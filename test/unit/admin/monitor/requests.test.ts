@@ -51,6 +51,7 @@ describe('A shown URL', () => {
     ['h/a?page=2&code=4711&X-Amz-Signature=ab', 'h/a?page=2&code=…&X-Amz-Signature=…'],
     ['h/rest/ping?u=joe&p=sesame', 'h/rest/ping?u=…&p=…'],
     ['h/s/Xk3pQ9zLm2RtY7b/download', 'h/s/Xk3pQ9…/download'],
+    ['h/s/KQWxnrpTZEmhcda/download', 'h/s/KQWxnr…/download'],
     ['h/v/aB3dE5gH7j%2FkL9mN1pQ3r%2BsT5uV7w', 'h/v/aB3dE5…'],
     ['h/t/kqzvhxwpmrbtnjdcfgylsaeuoiqwmznx', 'h/t/kqzvhx…'],
     ['h/go/a.test%3Ftoken%3Dsesame', 'h/go/a.test%3Ftoken%3D…'],
