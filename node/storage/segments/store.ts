@@ -77,7 +77,7 @@ const SWEEP_ROWS = 4_096;
 const BLOCKS_PER_TURN = 8;
 /** Interval at which the counts are saved, real ms. */
 const SAVE_MS = 3_600_000;
-/** Maximum size of the deletions that are buffered while the disk fails, bytes. */
+/** Bytes that wait for a failing disk, above which it takes only the deletions of its own entries. */
 const DELETIONS_WAITING_MAX = 8 * 1024 * 1024;
 
 /** Returns the length at which a segment is full. */
@@ -342,12 +342,15 @@ export class SegmentStore implements Entries {
     const logs = this.#working;
     const hash = hashOf(key);
     const place = this.#table.placeOf(hash);
-    // An entry whose deletion is refused is not served either, until the next start.
     this.#changed?.add(hash);
     if (place) this.#table.remove(place);
     const released = place && this.#releaseBlob(place);
-    for (const log of logs) log.refuseIfFailed(DELETIONS_WAITING_MAX);
-    for (const log of logs) appendDeletion(log, hash);
+    // The log of the entry always takes its deletion. It gets no new entries while it fails, so these are limited too.
+    const own = place && this.#logOf(place);
+    if (own) this.#deleteSoon(own, hash);
+    const others = logs.filter((log) => log !== own);
+    for (const log of others) log.refuseIfFailed(DELETIONS_WAITING_MAX);
+    for (const log of others) appendDeletion(log, hash);
     for (const log of logs) this.#evictSoon(log);
     await Promise.all([released, ...logs.map((log) => log.flush(true))]);
   }

@@ -267,7 +267,7 @@ describe('SegmentStore', () => {
     await reopened.close();
   });
 
-  it('stops serving an entry although too much waits for the disk to accept its deletion', async () => {
+  it('deletes an entry for good although too much waits for the disk', async () => {
     const store = await open({ budgetBytes: 2 ** 34 });
     await store.put(PAGE, text('page'), text('old'));
     refuses = true;
@@ -277,6 +277,9 @@ describe('SegmentStore', () => {
     expect(await store.get(PAGE)).toEqual([]);
     refuses = false;
     await store.close();
+    const reopened = await open({ budgetBytes: 2 ** 34 });
+    expect(await reopened.get(PAGE)).toEqual([]);
+    await reopened.close();
   });
 
   it('reports and drops damaged entries during a scan', async () => {
