@@ -30,8 +30,8 @@ const ANNOUNCEMENT_MS = 1_000;
 export type WritePurgerMessage =
   /** Writes have begun to wait for a purge or a report. */
   | { readonly type: 'wake' }
-  /** Replies when each purge is on disk: issued if the limits allow that now, or else kept. */
-  | { readonly type: 'purge'; readonly due: readonly Write[]; readonly reply: ActorReply<void> }
+  /** Issues each purge if the limits allow that now, or else keeps it. Replies whether all are on disk. */
+  | { readonly type: 'purge'; readonly due: readonly Write[]; readonly reply: ActorReply<boolean> }
   /** Replies when each connected peer has been sent the reports so far. */
   | { readonly type: 'report'; readonly reply: ActorReply<void> }
   /** This PoP is shutting down. Replies when the purges that still waited are issued, so that the peers get them. */
@@ -60,8 +60,7 @@ export class ClientWrites {
   readonly saved: SavedWrites;
   readonly deletions: OwnDeletions;
   /** The purges that are not on disk yet, by scope. */
-  readonly issuing = new Map<string, Promise<void>>();
-  readonly missed: MissedWrites | undefined;
+  readonly issuing = new Map<string, Promise<unknown>>();
   /** Whether the actor will look at the writes again by itself. Maintained by the actor. */
   isTickDue = false;
   readonly #deps: ClientWritesDeps;
@@ -72,7 +71,6 @@ export class ClientWrites {
     this.#deps = deps;
     this.saved = deps.saved;
     this.unreported = deps.saved.log;
-    this.missed = deps.missedWrites;
     this.deletions = new OwnDeletions(deps.saved, index, deps.missedWrites);
     this.#limit = declareLimit(metrics, 'purge.writes', { max: DUE_MAX, used: () => purges.writes.size });
     index.catalogue.peers.onHeld = (key16, holder) => this.#announced(key16, holder);
@@ -95,12 +93,21 @@ export class ClientWrites {
 
   /** Takes effect on this PoP at once. Resolves when it survives a power failure, or the disk is late. Never rejects. */
   async written(changes: readonly Change[]): Promise<void> {
-    const purger = this.#deps.purger();
     const due = changes.flatMap((change) => this.#note(change));
-    const purged =
-      due.length > 0 &&
-      purger.ask<void>((reply) => ({ type: 'purge', due, reply }), WAIT_MS).catch(() => undefined);
-    await Promise.all([purged, this.save()]);
+    await Promise.all([due.length > 0 && this.#purge(changes, due), this.save()]);
+  }
+
+  /** A purge leaves this PoP only once it is on disk. A report needs no disk, so it stands in for a purge that is not. */
+  async #purge(changes: readonly Change[], due: readonly Write[]): Promise<void> {
+    const isOnDisk = await this.#deps
+      .purger()
+      .ask<boolean>((reply) => ({ type: 'purge', due, reply }), WAIT_MS)
+      .catch(() => false);
+    if (!isOnDisk && !this.#deps.isStandalone) for (const change of changes) this.#report(change);
+  }
+
+  #report({ site, key16, isReplaced }: Change): void {
+    this.unreported.add({ site, key16, soft: !isReplaced, at: this.#deps.clock.monotonic() });
   }
 
   /** Resolves when the reports and deletions so far are in the database, or the disk is late. Never rejects. */
@@ -143,7 +150,7 @@ export class ClientWrites {
     if (isStandalone ? isSliced && isReplaced : isStored && (isSliced || !this.#isBacklogged)) due.push(own);
     else if (!isStandalone) {
       purges.writes.watch(own);
-      this.unreported.add({ site, key16, soft: own.soft, at: clock.monotonic() });
+      this.#report(change);
     }
     // Frameworks request the data of a page with a further parameter, such as `_rsc` of Next.js.
     const prefixes = views.filter((view) => (isPosted && isStored) || catalogue.stems.has(view));

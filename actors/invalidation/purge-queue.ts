@@ -102,18 +102,21 @@ export class PurgeQueue {
     return issued;
   }
 
-  /** Keeps purges on disk for the next start. Never rejects: after a failure, the next `save` tries again. */
-  async keep(purges: readonly Purge[]): Promise<void> {
+  /** Keeps purges on disk for the next start. Resolves to whether that has worked. If not, the next `save` tries again. */
+  keep(purges: readonly Purge[]): Promise<boolean> {
     for (const { target, soft } of purges) {
       if (this.#kept.get(target.scope)?.soft === soft) continue;
       this.#kept.set(target.scope, { target, soft });
       this.#unsaved.add(target.scope);
     }
-    await this.save().catch(() => undefined);
+    return this.save().then(
+      () => true,
+      () => false,
+    );
   }
 
   /** Like `keep`, but drops the purges that were kept before. */
-  keepOnly(purges: readonly Purge[]): Promise<void> {
+  keepOnly(purges: readonly Purge[]): Promise<boolean> {
     const scopes = new Set(purges.map(({ target }) => target.scope));
     for (const scope of this.#kept.keys())
       if (!scopes.has(scope) && this.#kept.delete(scope)) this.#unsaved.add(scope);

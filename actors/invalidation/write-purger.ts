@@ -75,7 +75,7 @@ class WritePurger implements Behavior<Message> {
         // Writes that already wait get the last tokens.
         const tokens = this.#deps.writes.isTickDue ? URL_RATE.perSecond : 1;
         const saved = message.due.map((write) => this.#try(write, tokens) ?? this.#deps.queue.keep([write]));
-        this.#context.pipe(Promise.all(saved), () => message.reply.ok());
+        this.#context.pipe(Promise.all(saved), (areOnDisk) => message.reply.ok(areOnDisk.every(Boolean)));
         break;
       }
       case 'report':
@@ -126,7 +126,7 @@ class WritePurger implements Behavior<Message> {
   }
 
   /** Issues the purge for a write through a peer. Half of the tokens are kept for the writes through this PoP. */
-  #tryReported({ site, key16, soft }: Omit<ReportedWrite, 'ageMs'>): Promise<void> | undefined {
+  #tryReported({ site, key16, soft }: Omit<ReportedWrite, 'ageMs'>): Promise<boolean> | undefined {
     const { purges } = this.#deps;
     const hashes = purges.hashesOf(site);
     if (!hashes || this.#isClosed) return undefined;
@@ -135,7 +135,7 @@ class WritePurger implements Behavior<Message> {
   }
 
   /** Issues the purge for a write, if `tokens` are left and the other limits allow it. */
-  #try(write: Omit<Write, 'at'>, tokens: number): Promise<void> | undefined {
+  #try(write: Omit<Write, 'at'>, tokens: number): Promise<boolean> | undefined {
     const { purges, writes } = this.#deps;
     const { kind, scope } = write.target;
     const now = this.#context.clock.monotonic();
@@ -177,15 +177,17 @@ class WritePurger implements Behavior<Message> {
     void this.#issue(wholeSite(site));
   }
 
-  /** Never rejects. If a purge fails, its write stays due. */
-  #issue(purge: Purge): Promise<void> {
+  /** Resolves to whether the purge was issued. If not, its write stays due. */
+  #issue(purge: Purge): Promise<boolean> {
     const { scope } = purge.target;
     const issuing = this.#deps
       .issue(purge)
-      .catch((error: unknown) =>
-        this.#context.log.debug('a write was not purged yet', { code: codeOf(error) }),
-      )
-      .then(() => void this.#deps.writes.issuing.delete(scope));
+      .then(() => true)
+      .catch((error: unknown) => {
+        this.#context.log.debug('a write was not purged yet', { code: codeOf(error) });
+        return false;
+      })
+      .finally(() => this.#deps.writes.issuing.delete(scope));
     this.#deps.writes.issuing.set(scope, issuing);
     return issuing;
   }

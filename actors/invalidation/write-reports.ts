@@ -4,7 +4,7 @@ import type { PopId } from '../../protocol/core/ids.ts';
 import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
-import { forEachOf } from '../../protocol/core/ports/waiting.ts';
+import { atMost, forEachOf } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../protocol/core/token-bucket.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
@@ -21,6 +21,8 @@ import type { ReplicaStore } from '../services/storage/replicas.ts';
 import type { ClientWrites } from './client-writes.ts';
 
 const CALL_DEADLINE_MS = 10_000;
+/** Longest wait for the disk to take a purge or a deletion, real ms. A deletion takes effect without it. */
+const DISK_MS = 1_000;
 /** Rate at which the writes of one peer may concern stored responses, so that it cannot empty the store at once. */
 const STORED_RATE = { perSecond: 1_000, burst: 50_000 };
 /** Concurrent reads and deletions, which share their fsyncs. */
@@ -38,8 +40,8 @@ export interface WriteReportsDeps extends Pick<World, 'demand'> {
   isDiskHanging(): boolean;
 }
 
-/** Issues a purge for a write if the limits allow it now. Never rejects. */
-type TryPurge = (write: Omit<ReportedWrite, 'ageMs'>) => Promise<void> | undefined;
+/** Issues a purge for a write if the limits allow it now. Resolves to whether that has worked. */
+type TryPurge = (write: Omit<ReportedWrite, 'ageMs'>) => Promise<boolean> | undefined;
 
 /** Exchanges the writes that got no purge; see `protocol/purge/invalidation/write-log.ts`. Part of `WritePurger`. */
 export class WriteReports {
@@ -103,9 +105,10 @@ export class WriteReports {
     }
   }
 
-  /** Tries to purge through the mailbox. Resolves to whether a purge was attempted, and never rejects. */
-  #purge(write: Omit<ReportedWrite, 'ageMs'>): Promise<boolean> {
-    return this.#context.serve(() => this.#tryPurge(write)?.then(() => true) ?? false).catch(() => false);
+  /** Tries to purge through the mailbox. Resolves to whether the purge is in effect, and never rejects. */
+  async #purge(write: Omit<ReportedWrite, 'ageMs'>): Promise<boolean> {
+    const issued = this.#context.serve(() => this.#tryPurge(write) ?? false).catch(() => false);
+    return (await atMost(this.#context.clock, DISK_MS, issued)) ?? false;
   }
 
   async #received(from: PopId, writes: readonly ReportedWrite[]): Promise<boolean> {
@@ -114,15 +117,16 @@ export class WriteReports {
     const sentAt = demand.now() - (demand.speed * (peers.roundTripMs(from, 'without-stalls') ?? 0)) / 2;
     const timeOf = ({ ageMs }: ReportedWrite) => sentAt - demand.speed * ageMs;
     for (const write of writes) purges.writes.reported(write.key16, timeOf(write));
-    for (const { key16 } of writes) this.#deps.writes.missed?.add(key16);
     await index.listed;
     const stored = writes.filter(({ key16 }) => index.catalogue.has(key16));
     const budget = this.#budgets.get(from) ?? new TokenBucket(STORED_RATE, clock.monotonic());
     this.#budgets.set(from, budget);
     if (!budget.take(clock.monotonic(), stored.length)) return false;
+    // A disk may still have a response that seems not to be stored.
+    for (const { key16 } of writes) this.#deps.writes.deletions.add(key16);
     await forEachOf(stored, READS_MAX, (write) => this.#end(write, timeOf(write)));
     // The peer forgets what this PoP confirms.
-    if (stored.length > 0) await this.#deps.writes.save();
+    await this.#deps.writes.save();
     return true;
   }
 
@@ -137,8 +141,9 @@ export class WriteReports {
     const isUnread = loaded.length === 0 && this.#deps.isDiskHanging();
     if (older.length === 0 && !isUnread) return;
     const isPurged = await this.#purge(write);
-    for (const replica of older)
-      if (!isPurged || index.validity(replica) === 'valid') await index.drop(replica.key16, replica.variant);
+    const left = older.filter((replica) => !isPurged || index.validity(replica) === 'valid');
+    const dropped = Promise.all(left.map(({ key16, variant }) => index.drop(key16, variant)));
     this.#deps.writes.deletions.add(write.key16);
+    await atMost(this.#context.clock, DISK_MS, dropped);
   }
 }

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect, it, type TestContext } from 'vitest';
 import type { Result } from '../../node/admin/rpc/methods/methods.ts';
+import { startCluster } from '../e2e/cluster.ts';
 import { http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin } from '../e2e/origin.ts';
 import { installed } from '../support/programs.ts';
@@ -14,6 +15,13 @@ const filesOf = (name: string): string[] =>
     Array.from({ length: bytes > 100_000 ? 1 : 8 }, (_, at) => `/${bytes}/${name}-${at}`),
   );
 
+/** Returns the command that starts a program whose files below `bad` hang while `flag` exists. */
+async function hangingLauncher(root: string, bad: string, flag: string): Promise<string[]> {
+  const library = join(root, 'hang.so');
+  await promisify(execFile)('cc', ['-shared', '-fPIC', '-o', library, SOURCE, '-ldl']);
+  return ['env', `LD_PRELOAD=${library}`, `HANGING_DISK=${bad}/`, `HANGING_FLAG=${flag}`];
+}
+
 /** Starts a PoP with these disks. While `flag` exists, the one named `bad` hangs, or else the data directory. */
 async function start(
   onTestFinished: TestContext['onTestFinished'],
@@ -21,8 +29,8 @@ async function start(
   flags: readonly string[] = [],
 ) {
   const root = scratch(onTestFinished);
-  const [bad, flag, library] = [join(root, 'bad'), join(root, 'flag'), join(root, 'hang.so')];
-  await promisify(execFile)('cc', ['-shared', '-fPIC', '-o', library, SOURCE, '-ldl']);
+  const [bad, flag] = [join(root, 'bad'), join(root, 'flag')];
+  const launcher = await hangingLauncher(root, bad, flag);
   for (const name of names) mkdirSync(join(root, name));
   const origin = await startOrigin();
   origin.sizeOf = (path) => Number(path.split('/')[1]);
@@ -32,7 +40,7 @@ async function start(
       names.includes('bad') ? join(root, 'data') : bad,
       ['--origin', origin.url, '--http-own-requests', 'off', ...disks, ...flags],
       undefined,
-      ['env', `LD_PRELOAD=${library}`, `HANGING_DISK=${bad}/`, `HANGING_FLAG=${flag}`],
+      launcher,
     );
   let pop = await launch();
   onTestFinished(async () => void (await Promise.all([pop.stop('SIGKILL'), origin.close()])));
@@ -142,5 +150,37 @@ describe.runIf(installed('cc'))('A PoP whose disk hangs', () => {
     await restart('SIGKILL');
     await areHits(written);
     expect(await areHits(kept)).toBe(true);
+  });
+
+  it.concurrent('exchanges writes with its peers', { timeout: 240_000 }, async ({ onTestFinished }) => {
+    const root = scratch(onTestFinished);
+    const flag = join(root, 'flag');
+    const launcher = await hangingLauncher(root, join(root, 'pop1', 'data'), flag);
+    const origin = await startOrigin();
+    const { pops, meshed } = await startCluster(root, 2, {
+      origin: origin.url,
+      launcher: (pop) => (pop === 1 ? launcher : []),
+    });
+    onTestFinished(async () => {
+      await Promise.all([...pops.map((pop) => pop.stop('SIGKILL')), origin.close()]);
+    });
+    await meshed();
+    const send = (pop: number, method = 'GET') =>
+      http({ url: `${pops[pop]!.ready.http}/page`, method, headers: { host: 'www.test' } });
+    const isEverywhere = async (version: number) => {
+      const responses = await Promise.all([send(0), send(1)]);
+      return responses.every(({ body }) => body.equals(bodyOf('/page', version, origin.sizeOf('/page'))));
+    };
+    expect(await isEverywhere(1)).toBe(true);
+    writeFileSync(flag, '');
+    for (const [at, writer] of [1, 0, 1].entries()) {
+      origin.versions.set('/page', at + 2);
+      await send(writer, 'PUT');
+      await until(`the other PoP has version ${at + 2}`, async () => {
+        const { body } = await send(1 - writer);
+        return body.equals(bodyOf('/page', at + 2, origin.sizeOf('/page')));
+      });
+      expect(await isEverywhere(at + 2)).toBe(true);
+    }
   });
 });

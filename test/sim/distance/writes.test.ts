@@ -230,6 +230,23 @@ describe('A write through one PoP', () => {
     }
   });
 
+  it('outlasts an eviction that a power failure undoes', async () => {
+    await start({ shield: 'off' });
+    const path = '/evicted';
+    await store(NEIGHBOR, path);
+    await cluster.wait(2_000);
+    cluster.running(FAR).store.replicas.catalogue.peers.holders = () => [];
+    // The PoP has forgotten the response, but its disk has not.
+    cluster.running(NEIGHBOR).store.replicas.catalogue.has = () => false;
+    cluster.running(NEIGHBOR).store.replicas.sync = () => new Promise(() => undefined);
+    await send(FAR, 'PUT', path);
+    await cluster.wait(2_000);
+    cluster.pop(NEIGHBOR).crash();
+    await cluster.add(NEIGHBOR, 5_000);
+    connect(NEIGHBOR);
+    expect(await read(NEIGHBOR, path)).toEqual(current([path]));
+  });
+
   it('is not applied again after a crash, once its deletion is durable', async () => {
     await start({ shield: 'off' });
     await send(FAR, 'PUT', '/a');
@@ -272,6 +289,34 @@ describe('A write through one PoP', () => {
     await send(FAR, 'PUT', '/a');
     await cluster.wait(5_000);
     expect(purges()).toBe(0);
+  });
+});
+
+describe.each([
+  ['fails', (pop: number) => Object.assign(cluster.pop(pop), { diskFails: true })],
+  ['hangs', (pop: number) => Object.assign(cluster.pop(pop), { databaseHangs: true })],
+])('While the database of a PoP %s', (_, damage) => {
+  it('the writes through it reach the others', async () => {
+    await start({ shield: 'off' });
+    await store(NEIGHBOR, '/a', '/other');
+    damage(FAR);
+    for (const _ of POPS) {
+      await send(FAR, 'PUT', '/a');
+      await cluster.wait(2_000);
+      expect(await read(NEIGHBOR, '/a', '/other')).toEqual([`v${origin.version}`, 'v1']);
+    }
+    cluster.crash(FAR);
+  });
+
+  it('the reports of the others take effect there', async () => {
+    await start({ shield: 'off' });
+    await store(NEIGHBOR, '/a');
+    cluster.running(FAR).store.replicas.catalogue.peers.holders = () => [];
+    damage(NEIGHBOR);
+    await send(FAR, 'PUT', '/a');
+    await cluster.wait(3_000);
+    expect(cluster.running(NEIGHBOR).store.replicas.usage().replicas).toBe(0);
+    cluster.crash(NEIGHBOR);
   });
 });
 

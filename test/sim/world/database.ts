@@ -32,6 +32,7 @@ export interface DatabaseWorld {
   readonly conditions: () => DiskConditions;
   /** Whether the disk refuses writes now. */
   readonly refuses?: () => boolean;
+  readonly hangs?: () => boolean;
   readonly errorCode?: () => ErrorCode;
   /** Called after a successful fsync but before its callers resume, so that a scenario can crash the PoP there. */
   readonly synced?: () => void;
@@ -147,7 +148,7 @@ export class VirtualDatabase {
     const { minMs, maxMs } = world.conditions();
     const delayMs = sync && !this.liesAboutSync ? minMs + world.random.float() * (maxMs - minMs) : 0;
     world.clock.after(delayMs, () => {
-      if (life !== this.#life) return;
+      if (life !== this.#life || world.hangs?.()) return;
       this.#flushing = false;
       if (world.refuses?.()) {
         for (const { reject } of commits)

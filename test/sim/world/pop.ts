@@ -102,6 +102,8 @@ export class SimulatedPop {
   skewMs = 0;
   /** Whether disk writes fail. */
   diskFails = false;
+  /** Whether writes to the database never end. Only a crash ends that. */
+  databaseHangs = false;
   /** The error of failing writes: the disk is full, or read-only. */
   diskError: 'STORE_FULL' | 'STORE_IO' = 'STORE_IO';
   /** Whether the disk has ever lost data after fsync. */
@@ -210,7 +212,11 @@ export class SimulatedPop {
       this.identity,
       this.#world,
       {
-        database: this.database.open({ ...disk, ...(synced && { synced: () => synced(this) }) }),
+        database: this.database.open({
+          ...disk,
+          hangs: () => this.databaseHangs,
+          ...(synced && { synced: () => synced(this) }),
+        }),
         disks: {
           paths: [config.dataDir],
           set,
