@@ -447,8 +447,11 @@ export class Puller {
 
   async #adopt(replica: Replica): Promise<Replica | undefined> {
     const { blobs, index } = this.#deps;
+    const size = blobs.size(replica.content);
+    // No replica refers to the blob yet, so a full store may have deleted it.
+    if (size === undefined) throw new PresageError('CONTENT_MISSING');
     // If the blob was already stored, the size that the peer states has not been verified yet.
-    if (blobs.size(replica.content) !== replica.size) throw new PresageError('CONTENT_MISMATCH');
+    if (size !== replica.size) throw new PresageError('CONTENT_MISMATCH');
     return index.adopt(replica);
   }
 }

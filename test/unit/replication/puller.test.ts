@@ -207,6 +207,18 @@ describe('Puller', () => {
     expect(await isWhole()).toBe(true);
   });
 
+  it('reports no damage if a full store deletes the blob before its replica refers to it', async () => {
+    const resume = blobs.resume.bind(blobs);
+    blobs.resume = async (...manifest) => {
+      const assembler = await resume(...manifest);
+      return { ...assembler, finish: () => assembler.finish().then(() => blobs.delete(MANIFEST.hash)) };
+    };
+    expect(await pull(new Map([[NEAR, {}]]))).toBeUndefined();
+    expect([...metrics.counts.keys()].filter((name) => name.startsWith('pull_failures'))).toEqual([
+      'pull_failures_total CONTENT_MISSING',
+    ]);
+  });
+
   it.each(['absent', 'present'])(
     'rejects an offer with a wrong size when the blob is %s locally',
     async (state) => {
