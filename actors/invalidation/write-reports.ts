@@ -21,7 +21,10 @@ import type { ReplicaStore } from '../services/storage/replicas.ts';
 import type { ClientWrites } from './client-writes.ts';
 
 const CALL_DEADLINE_MS = 10_000;
-/** Longest wait for the disk to take a purge or a deletion, real ms. A deletion takes effect without it. */
+/**
+ * Longest wait for the disk, real ms. If a purge is not on disk by then, its response is deleted instead, because a
+ * deleted response is out of service at once.
+ */
 const DISK_MS = 1_000;
 /** Rate at which the writes of one peer may concern stored responses, so that it cannot empty the store at once. */
 const STORED_RATE = { perSecond: 1_000, burst: 50_000 };

@@ -21,8 +21,9 @@ import {
   type RawRows,
 } from './leveldb/table.ts';
 
-// On a disk that hangs, the database takes few threads of the pool, and its reads fail after their deadline. Writes wait
-// in order and without a deadline, because they cannot be cancelled, and their callers must know what is on disk.
+// Each call to LevelDB occupies a thread of the pool until the disk answers. So that a hanging disk cannot occupy them
+// all, only a few reads run at a time, and they fail after a deadline. Writes run one after the other. They have no
+// deadline, because a write cannot be cancelled, and its caller must know whether it is on disk.
 
 /** Maximum number of damaged records kept for inspection. Further ones are deleted. */
 const QUARANTINE_RECORDS_MAX = 1000;

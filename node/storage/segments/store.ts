@@ -345,7 +345,8 @@ export class SegmentStore implements Entries {
     this.#changed?.add(hash);
     if (place) this.#table.remove(place);
     const released = place && this.#releaseBlob(place);
-    // The log of the entry always takes its deletion. It gets no new entries while it fails, so these are limited too.
+    // A failing log buffers only so many deletions, but never refuses that of its own entry, which would return at the
+    // next start. Those cannot pile up, because a failing log gets no new entries.
     const own = place && this.#logOf(place);
     if (own) this.#deleteSoon(own, hash);
     const others = logs.filter((log) => log !== own);
