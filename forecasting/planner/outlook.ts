@@ -1,6 +1,6 @@
 import { EXPECTED_MIN, type VectorRegion } from '../../protocol/consensus/decision/demand-vector.ts';
 import type { Key16, RegionId } from '../../protocol/core/ids.ts';
-import { History, type RegionDemand, type ResourceDemand } from '../../protocol/demand/history.ts';
+import { History, type RegionDemand, type ResourceDemand, recentAt } from '../../protocol/demand/history.ts';
 import { isFamily } from '../../protocol/demand/publication.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 import { ShortSeries } from '../cold-start/class-profiles.ts';
@@ -17,7 +17,7 @@ import {
 
 /** Level of the upper quantile of forecasts. */
 export const LEVEL = 0.9;
-/** Maximum number of series that are forecast in one epoch, oldest first. */
+/** Maximum number of series that are forecast in one epoch. Long ones with the lowest recent demand are left out. */
 export const SERIES_MAX = 10_000;
 /** Maximum number of short series among them, those with the most recent requests first. They take some 0.1 s. */
 const SHORT_SERIES_MAX = 1_000;
@@ -78,13 +78,19 @@ export class Outlook {
    */
   series(now: number, wanted: (key16: Key16) => boolean = () => true): (() => DemandHistory | undefined)[] {
     const { history } = this;
-    const series: (() => DemandHistory | undefined)[] = [];
-    for (const { resource, region } of history.established()) {
-      if (series.length >= SERIES_MAX) break;
-      if (wanted(resource.key16)) series.push(() => demandHistory(history, resource.key16, region, now));
-    }
-    const limit = Math.min(SHORT_SERIES_MAX, SERIES_MAX - series.length);
-    return [...series, ...this.#shortSeries.series(now, limit, wanted).map((one) => () => one)];
+    const short = this.#shortSeries.series(now, SHORT_SERIES_MAX, wanted);
+    const long = [...history.established()].filter(({ resource }) => wanted(resource.key16));
+    const room = SERIES_MAX - short.length;
+    if (long.length > room)
+      long.sort((a, b) => recentAt(b.region, now) - recentAt(a.region, now)).splice(room);
+    return [
+      ...long.map(
+        ({ resource, region }) =>
+          () =>
+            demandHistory(history, resource.key16, region, now),
+      ),
+      ...short.map((one) => () => one),
+    ];
   }
 
   forecast(series: DemandHistory, request: DemandRequest): DemandForecast {

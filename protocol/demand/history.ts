@@ -64,6 +64,10 @@ export interface RegionDemand {
   slot: number;
 }
 
+/** Returns the recent requests for a resource, or for it in a region, as they have faded by the time `at`. */
+export const recentAt = ({ recent, last }: Pick<RegionDemand, 'recent' | 'last'>, at: number): number =>
+  recent * fade(at - last, RECENT_MS);
+
 /** Requests for a resource at one PoP. */
 export interface PopDemand {
   readonly pop: PopId;
@@ -307,8 +311,7 @@ export class History {
       demand.last = now;
       if (demand.slot >= 0) this.rings.cut(demand.slot, now);
     }
-    demand.recent =
-      demand.recent * fade(to - demand.last, RECENT_MS) + count * fade(demand.last - to, RECENT_MS);
+    demand.recent = recentAt(demand, to) + count * fade(demand.last - to, RECENT_MS);
     demand.last = Math.max(demand.last, to);
     demand.total += count;
     if (demand.slot < 0 && demand.total >= ringMin) {
@@ -347,9 +350,7 @@ export class History {
       if (resource.slot >= 0) owners.push(resource);
       for (const region of resource.regions) if (region.slot >= 0) owners.push(region);
     }
-    const recent = (owner: { last: number; recent: number }) =>
-      owner.recent * fade(at - owner.last, RECENT_MS);
-    owners.sort((a, b) => recent(a) - recent(b) || a.slot - b.slot);
+    owners.sort((a, b) => recentAt(a, at) - recentAt(b, at) || a.slot - b.slot);
     for (const owner of owners.slice(0, Math.ceil(owners.length / 16))) {
       this.rings.close(owner.slot);
       owner.slot = -1;
@@ -361,7 +362,7 @@ export class History {
   #evict(at: number): void {
     const all = [...this.#resources.values()].map((resource) => ({
       resource,
-      recent: resource.recent * fade(at - resource.last, RECENT_MS),
+      recent: recentAt(resource, at),
     }));
     all.sort(
       (a, b) =>
