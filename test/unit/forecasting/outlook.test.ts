@@ -15,7 +15,7 @@ function request(outlook: Outlook, ids: number[], count: number, to: number): vo
     kind: 0,
     group: 0,
     clients: [1, 0] as const,
-    regions: [{ region: 'eu' as RegionId, count }],
+    regions: [{ region: 'eu' as RegionId, count, bytes: 1_000 * count }],
   }));
   outlook.history.count({ pop: 'a' as PopId, from: to - 30_000, to, resources });
 }
