@@ -152,7 +152,7 @@ export class ShortSeries {
         b.demand.last - a.demand.last ||
         (a.resource.key16 < b.resource.key16 ? -1 : a.resource.key16 > b.resource.key16 ? 1 : 0),
     );
-    return short.slice(0, Math.max(0, limit)).flatMap(({ resource, demand }) => {
+    return short.slice(0, limit).flatMap(({ resource, demand }) => {
       const known = demandHistory(this.#history, resource.key16, demand, now);
       return known ? [{ ...known, prior: profiles.prior(resource, demand.region) }] : [];
     });
