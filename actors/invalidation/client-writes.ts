@@ -1,4 +1,4 @@
-import type { Key16, PopId } from '../../protocol/core/ids.ts';
+import type { Key16, PopId, SiteId } from '../../protocol/core/ids.ts';
 import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
@@ -7,7 +7,7 @@ import type { World } from '../../protocol/core/ports/world.ts';
 import { HEAD_STATUS } from '../../protocol/core/slices.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import { STEM_LENGTH_MAX } from '../../protocol/purge/invalidation/stems.ts';
-import { WRITES_PROTOCOL, type WriteLog } from '../../protocol/purge/invalidation/write-log.ts';
+import { key16OfSite, WRITES_PROTOCOL, type WriteLog } from '../../protocol/purge/invalidation/write-log.ts';
 import { type Change, DUE_MAX, type Write } from '../../protocol/purge/invalidation/writes.ts';
 import type { Holder } from '../../protocol/replication/catalogue/holdings.ts';
 import { variantId } from '../../protocol/replication/catalogue/versions.ts';
@@ -65,6 +65,8 @@ export class ClientWrites {
   isTickDue = false;
   readonly #deps: ClientWritesDeps;
   readonly #limit: Limit;
+  /** The sites with a write that has needed a purge since they were last reported as a whole. */
+  readonly #writtenSites = new Set<SiteId>();
 
   constructor(deps: ClientWritesDeps) {
     const { metrics, purges, index } = deps;
@@ -106,7 +108,19 @@ export class ClientWrites {
     if (!isOnDisk && !this.#deps.isStandalone) for (const change of changes) this.#report(change);
   }
 
-  #report({ site, key16, isReplaced }: Change): void {
+  /** While the database fails, reports each site whose purges wait for it. */
+  reportUnpurgedSites(): void {
+    const { purges, isStandalone } = this.#deps;
+    if (isStandalone || !this.saved.isFailing) return;
+    for (const site of this.#writtenSites) {
+      const hashes = purges.hashesOf(site);
+      if (hashes && purges.writes.isAnyDue(hashes))
+        this.#report({ site, key16: key16OfSite(hashes), isReplaced: false });
+    }
+    this.#writtenSites.clear();
+  }
+
+  #report({ site, key16, isReplaced }: Pick<Change, 'site' | 'key16' | 'isReplaced'>): void {
     this.unreported.add({ site, key16, soft: !isReplaced, at: this.#deps.clock.monotonic() });
   }
 
@@ -161,6 +175,7 @@ export class ClientWrites {
       for (const target of hashes.targets({ kind: 'prefix', prefix }))
         due.push({ hashes, at, target, soft: true, stem });
     }
+    if (due.length > 0) this.#writtenSites.add(site);
     return due.flatMap((write) => this.#add(write) ?? []);
   }
 

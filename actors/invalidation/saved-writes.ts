@@ -66,6 +66,11 @@ export class SavedWrites {
     return this.#unsaved.size === 0;
   }
 
+  /** Whether the database fails or hangs, so that it takes no purges either. */
+  get isFailing(): boolean {
+    return this.#database.writeFailure !== undefined;
+  }
+
   deleting(key16: Key16): void {
     this.#put(`own/${key16}`, 0);
   }
@@ -76,7 +81,7 @@ export class SavedWrites {
 
   /** Resolves after an fsync, which concurrent calls share, or at once if the database fails or hangs. Never rejects. */
   save(): Promise<void> {
-    if (this.#database.writeFailure || this.#database.isOnReserve) return Promise.resolve();
+    if (this.isFailing || this.#database.isOnReserve) return Promise.resolve();
     if (this.isIdle) return this.#saving;
     this.#next ??= this.#saving.then(() => this.#write());
     this.#saving = this.#next;

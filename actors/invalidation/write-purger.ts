@@ -5,11 +5,10 @@ import { TokenBucket } from '../../protocol/core/token-bucket.ts';
 import type { Purge } from '../../protocol/purge/invalidation/purge.ts';
 import type { SiteScopes } from '../../protocol/purge/invalidation/scopes.ts';
 import type { ReportedWrite } from '../../protocol/purge/invalidation/write-log.ts';
-import { DUE_MAX, type Write } from '../../protocol/purge/invalidation/writes.ts';
+import { DUE_MAX, type Write, wholeSite } from '../../protocol/purge/invalidation/writes.ts';
 import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
 import type { WritePurgerMessage } from './client-writes.ts';
-import type { PurgeQueue } from './purge-queue.ts';
 import { WriteReports, type WriteReportsDeps } from './write-reports.ts';
 
 /** Purges for writes. They are a small part of `PURGE_RATES`, so that the operator's purges always have room. */
@@ -33,7 +32,6 @@ type Message = WritePurgerMessage | { readonly type: 'tick' };
 export interface WritePurgerDeps extends WriteReportsDeps {
   /** Resolves when a purge is on disk and in effect on this PoP. */
   issue(purge: Purge): Promise<unknown>;
-  readonly queue: Pick<PurgeQueue, 'keep' | 'keepOnly'>;
 }
 
 /**
@@ -192,6 +190,3 @@ class WritePurger implements Behavior<Message> {
     return issuing;
   }
 }
-
-/** Returns a purge of a whole site, which replaces all soft purges of the site that this PoP keeps. */
-const wholeSite = (site: SiteScopes): Purge => ({ target: site.all, soft: true });

@@ -9,16 +9,19 @@ import type { World } from '../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../protocol/core/token-bucket.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import {
+  key16OfSite,
   LOGGED_WRITES,
   type ReportedWrite,
   WRITES_PROTOCOL,
 } from '../../protocol/purge/invalidation/write-log.ts';
+import { wholeSite } from '../../protocol/purge/invalidation/writes.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import type { ActorContext } from '../kernel/actor.ts';
 import { PeerSync } from '../kernel/peer-sync.ts';
 import { type Steps, wait } from '../kernel/steps.ts';
 import type { ReplicaStore } from '../services/storage/replicas.ts';
 import type { ClientWrites } from './client-writes.ts';
+import type { PurgeQueue } from './purge-queue.ts';
 
 const CALL_DEADLINE_MS = 10_000;
 /**
@@ -34,6 +37,7 @@ const READS_MAX = 64;
 export interface WriteReportsDeps extends Pick<World, 'demand'> {
   readonly writes: ClientWrites;
   readonly purges: PurgeSet;
+  readonly queue: Pick<PurgeQueue, 'keep' | 'keepOnly'>;
   readonly index: ReplicaStore;
   readonly streams: Streams;
   readonly peers: Peers;
@@ -79,6 +83,7 @@ export class WriteReports {
   /** Sends the connected peers the writes that they have not confirmed. Resolves when each has replied or failed. */
   async send(): Promise<void> {
     const { peers, streams, writes, members } = this.#deps;
+    writes.reportUnpurgedSites();
     if (writes.unreported.size === 0) return;
     // Nothing is kept for a release that takes no reports.
     const older = peers.connected().filter((peer) => !streams.speaks(peer, WRITES_PROTOCOL));
@@ -129,8 +134,20 @@ export class WriteReports {
     for (const { key16 } of writes) this.#deps.writes.deletions.add(key16);
     await forEachOf(stored, READS_MAX, (write) => this.#end(write, timeOf(write)));
     // The peer forgets what this PoP confirms.
-    await this.#deps.writes.save();
+    await Promise.all([this.#purgeSites(writes), this.#deps.writes.save()]);
     return true;
+  }
+
+  /** Makes a purge due for each site that is reported as a whole. Resolves when they are on disk, or the disk is late. */
+  async #purgeSites(writes: readonly ReportedWrite[]): Promise<void> {
+    const { purges, queue } = this.#deps;
+    const sites = writes.flatMap(({ site, key16 }) => {
+      const hashes = purges.hashesOf(site);
+      return hashes && key16 === key16OfSite(hashes) ? [hashes] : [];
+    });
+    if (sites.length === 0) return;
+    for (const site of sites) purges.writes.overflow(site);
+    await atMost(this.#context.clock, DISK_MS, queue.keep(sites.map(wholeSite)));
   }
 
   /** Ends the responses from before a write. A purge is better than deleting them: it reaches slices, fronts and absent PoPs. */

@@ -67,6 +67,28 @@ async function start(
   return { bad, flag, origin, send, areHits, problems, isNamed, restart, stop: () => pop.stop() };
 }
 
+/** Starts two PoPs. While `flag` exists, the data directory of the second hangs. */
+async function startPair(onTestFinished: TestContext['onTestFinished']) {
+  const root = scratch(onTestFinished);
+  const flag = join(root, 'flag');
+  const launcher = await hangingLauncher(root, join(root, 'pop1', 'data'), flag);
+  const origin = await startOrigin();
+  origin.maxAge = 3_600;
+  const cluster = await startCluster(root, 2, {
+    origin: origin.url,
+    launcher: (pop) => (pop === 1 ? launcher : []),
+  });
+  onTestFinished(async () => {
+    await Promise.all([...cluster.pops.map((pop) => pop.stop('SIGKILL')), origin.close()]);
+  });
+  await cluster.meshed();
+  const send = (pop: number, path: string, method = 'GET') =>
+    http({ url: `${cluster.pops[pop]!.ready.http}${path}`, method, headers: { host: 'www.test' } });
+  const isCurrent = async (pop: number, path: string) =>
+    (await send(pop, path)).body.equals(bodyOf(path, origin.versions.get(path) ?? 1, origin.sizeOf(path)));
+  return { flag, origin, cluster, send, isCurrent };
+}
+
 describe.runIf(installed('cc'))('A PoP whose disk hangs', () => {
   it.concurrent.for([
     { what: 'one of two disks', names: ['bad', 'good'] },
@@ -153,34 +175,36 @@ describe.runIf(installed('cc'))('A PoP whose disk hangs', () => {
   });
 
   it.concurrent('exchanges writes with its peers', { timeout: 240_000 }, async ({ onTestFinished }) => {
-    const root = scratch(onTestFinished);
-    const flag = join(root, 'flag');
-    const launcher = await hangingLauncher(root, join(root, 'pop1', 'data'), flag);
-    const origin = await startOrigin();
-    const { pops, meshed } = await startCluster(root, 2, {
-      origin: origin.url,
-      launcher: (pop) => (pop === 1 ? launcher : []),
-    });
-    onTestFinished(async () => {
-      await Promise.all([...pops.map((pop) => pop.stop('SIGKILL')), origin.close()]);
-    });
-    await meshed();
-    const send = (pop: number, method = 'GET') =>
-      http({ url: `${pops[pop]!.ready.http}/page`, method, headers: { host: 'www.test' } });
-    const isEverywhere = async (version: number) => {
-      const responses = await Promise.all([send(0), send(1)]);
-      return responses.every(({ body }) => body.equals(bodyOf('/page', version, origin.sizeOf('/page'))));
-    };
-    expect(await isEverywhere(1)).toBe(true);
+    const { flag, origin, send, isCurrent } = await startPair(onTestFinished);
+    const areCurrent = () => Promise.all([isCurrent(0, '/page'), isCurrent(1, '/page')]);
+    expect(await areCurrent()).toEqual([true, true]);
     writeFileSync(flag, '');
     for (const [at, writer] of [1, 0, 1].entries()) {
       origin.versions.set('/page', at + 2);
-      await send(writer, 'PUT');
-      await until(`the other PoP has version ${at + 2}`, async () => {
-        const { body } = await send(1 - writer);
-        return body.equals(bodyOf('/page', at + 2, origin.sizeOf('/page')));
-      });
-      expect(await isEverywhere(at + 2)).toBe(true);
+      await send(writer, '/page', 'PUT');
+      await until(`the other PoP has version ${at + 2}`, () => isCurrent(1 - writer, '/page'));
+      expect(await areCurrent()).toEqual([true, true]);
     }
+  });
+
+  it.concurrent('lets its peer purge a folder', { timeout: 240_000 }, async ({ onTestFinished }) => {
+    const { flag, origin, cluster, send, isCurrent } = await startPair(onTestFinished);
+    const paths = ['/folder/a', '/folder/b'] as const;
+    for (const [pop, path] of paths.entries())
+      await until(`${path} is stored`, async () =>
+        /; hit/.test((await send(pop, path)).headers['cache-status']!),
+      );
+    // A stop makes the stored response durable.
+    await cluster.pops[1]!.stop();
+    await cluster.restart(1);
+    await cluster.meshed();
+    writeFileSync(flag, '');
+    for (const path of paths) origin.versions.set(path, 2);
+    await send(1, '/folder/', 'DELETE');
+    await until('the peer has the new version', () => isCurrent(0, paths[0]));
+    await cluster.pops[1]!.stop('SIGKILL');
+    rmSync(flag);
+    await cluster.restart(1);
+    await until('the killed PoP has the new version', () => isCurrent(1, paths[1]));
   });
 });

@@ -5,10 +5,14 @@ import { messageCodec } from '../../core/wire/codec.ts';
 import { record } from '../../core/wire/fields.ts';
 import type { Value } from '../../core/wire/packing.ts';
 import { key16, rows, siteId, uint } from '../../core/wire/schemas.ts';
+import type { SiteScopes } from './scopes.ts';
 
 // Reported writes. No PoP knows all that the others store, and a purge for every write would be too much, because beacons
 // are writes too. So a PoP tells its peers the key16s that were written through it without a purge. A peer that stores an
 // older response ends it, and the others have done one look-up.
+//
+// A PoP whose database fails cannot purge, and the report of a URL does not cover a folder. So it also reports the whole
+// site, which its peers then purge softly. Their purges are durable, and reach it again if it dies and forgets its writes.
 
 /** Maximum number of writes in a call. */
 export const REPORTED_WRITES = 2_048;
@@ -23,6 +27,9 @@ const reportedWrite = record({
   ageMs: uint(),
 });
 export type ReportedWrite = Value<typeof reportedWrite>;
+
+/** Returns the key16 by which a whole site is reported. No URL has it, so older releases ignore that report. */
+export const key16OfSite = ({ all }: SiteScopes): Key16 => all.scope as Key16;
 
 export const WRITES_PROTOCOL = streamProtocol({
   name: 'writes',

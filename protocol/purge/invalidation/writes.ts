@@ -43,6 +43,9 @@ export interface Write extends Purge {
   readonly ordinal?: number;
 }
 
+/** Returns a purge of a whole site, which replaces all soft purges of the site that this PoP keeps. */
+export const wholeSite = (site: SiteScopes): Purge => ({ target: site.all, soft: true });
+
 /**
  * The writes through this PoP that none of its purges covers yet. No fence can tell whether a replica is older than such
  * a write, so this PoP accepts none from its peers that the write may have changed.
@@ -55,7 +58,7 @@ export class Writes {
   readonly #reported = new BoundedMap<Key16, number>(WATCHED_MAX);
   /** The last write to each stem. */
   readonly #stems = new Map<string, Write>();
-  /** Sites with writes that did not fit into `#due`, by hash. */
+  /** Sites with writes that did not fit into `#due`, or that a peer could not purge, by hash. */
   readonly #overflowed = new Map<string, SiteScopes>();
 
   get size(): number {
@@ -75,12 +78,22 @@ export class Writes {
     return [...this.#overflowed.values()];
   }
 
+  /** Notes that a site has writes which cannot be purged one by one. */
+  overflow(hashes: SiteScopes): void {
+    this.#overflowed.set(hashes.site, hashes);
+  }
+
+  /** Whether any write to a site waits for a purge. */
+  isAnyDue({ site }: SiteScopes): boolean {
+    return this.#overflowed.has(site) || this.due().some(({ target }) => target.site === site);
+  }
+
   /** Notes a write that needs a purge. Returns it merged with earlier ones, or `undefined` if there is no room. */
   add(write: Write): Write | undefined {
-    const { scope, site } = write.target;
+    const { scope } = write.target;
     const earlier = this.#due.get(scope);
     if (!earlier && this.#due.size >= DUE_MAX) {
-      this.#overflowed.set(site, write.hashes);
+      this.overflow(write.hashes);
       if (write.stem === undefined) this.watch(write);
       return undefined;
     }

@@ -296,8 +296,9 @@ describe.each([
   ['fails', (pop: number) => Object.assign(cluster.pop(pop), { diskFails: true })],
   ['hangs', (pop: number) => Object.assign(cluster.pop(pop), { databaseHangs: true })],
 ])('While the database of a PoP %s', (_, damage) => {
-  it('the writes through it reach the others', async () => {
+  it('the writes through it reach the others, which keep their unchanged responses', async () => {
     await start({ shield: 'off' });
+    origin.isTagFixed = true;
     await store(NEIGHBOR, '/a', '/other');
     damage(FAR);
     for (const _ of POPS) {
@@ -305,6 +306,63 @@ describe.each([
       await cluster.wait(2_000);
       expect(await read(NEIGHBOR, '/a', '/other')).toEqual([`v${origin.version}`, 'v1']);
     }
+    cluster.crash(FAR);
+  });
+
+  it.each([
+    ['DELETE', '/folder/', '/folder/a'],
+    ['POST', '/page', '/page?_rsc=1'],
+  ])('%s %s through it renews %s at the others', async (method, path, changed) => {
+    await start({ shield: 'off' });
+    await store(NEIGHBOR, path, changed);
+    damage(FAR);
+    await send(FAR, method, path);
+    await cluster.wait(15_000);
+    expect(await read(NEIGHBOR, changed)).toEqual(['v2']);
+    cluster.crash(FAR);
+  });
+
+  it('a write through it outlasts its crash', async () => {
+    await start({ shield: 'off' });
+    await store(FAR, '/a');
+    await cluster.wait(2_000);
+    damage(FAR);
+    // The store is on the same disk.
+    cluster.running(FAR).store.replicas.drop = async () => undefined;
+    await send(FAR, 'PUT', '/a');
+    await cluster.wait(15_000);
+    cluster.pop(FAR).crash();
+    Object.assign(cluster.pop(FAR), { diskFails: false, databaseHangs: false });
+    await cluster.add(FAR, 5_000);
+    connect(FAR);
+    expect(await read(FAR, '/a')).toEqual(['v2']);
+  });
+
+  it('further writes wait for the next purge of the site, and then the purges end', async () => {
+    await start({ shield: 'off' });
+    for (const pop of [FAR, NEIGHBOR]) damage(pop);
+    await send(FAR, 'DELETE', '/first/');
+    await cluster.wait(15_000);
+    await store(NEAR, '/second/a');
+    const before = issued();
+    await send(FAR, 'DELETE', '/second/');
+    await cluster.wait(15_000);
+    expect(issued()).toBe(before);
+    await cluster.wait(300_000);
+    expect(await read(NEAR, '/second/a')).toEqual(['v3']);
+    expect(issued()).toBe(before + 1);
+    expect(cluster.running(NEAR).store.purges.writes.isIdle).toBe(true);
+    for (const pop of [FAR, NEIGHBOR]) cluster.crash(pop);
+  });
+
+  it('its beacons and its earlier writes cause no purge of the site', async () => {
+    await start({ shield: 'off' });
+    await store(NEIGHBOR, '/folder/a', '/other');
+    await send(FAR, 'DELETE', '/folder/');
+    damage(FAR);
+    await send(FAR, 'POST', '/beacon');
+    await cluster.wait(15_000);
+    expect(await read(NEIGHBOR, '/other')).toEqual(['v1']);
     cluster.crash(FAR);
   });
 

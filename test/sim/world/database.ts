@@ -84,6 +84,9 @@ export class VirtualDatabase {
         this.#flush(world, life);
       });
     return {
+      get writeFailure() {
+        return world.hangs?.() || world.refuses?.() ? (world.errorCode?.() ?? 'STORE_IO') : undefined;
+      },
       table: <V>(spec: TableSpec<V>) => {
         const rows = () => {
           if (closed) throw new PresageError('CANCELLED', 'the database is closed');
