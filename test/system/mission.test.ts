@@ -56,12 +56,17 @@ describe('A cluster with default settings', () => {
   });
 
   it('tells every PoP what the clients of another one request', async () => {
-    const isKnown = async () =>
-      (await epochsOf(third)).some(({ summaries, requests }) => summaries === 3 && requests >= 5);
+    const isKnown = async () => {
+      const epochs = await epochsOf(third);
+      const requests = epochs.reduce((sum, epoch) => sum + epoch.requests, 0);
+      return requests >= 5 && epochs.some(({ summaries }) => summaries === 3);
+    };
     await until('the third PoP has all summaries of an epoch', isKnown, SIX_EPOCHS_MS);
-    const { regions } = await third.rpc<Result<'forecast'>>('forecast', { resource: `${HOST}/popular` });
-    expect(regions[0]).toMatchObject({ region: 'r0' });
-    expect(regions[0]?.mean[0]).toBeGreaterThan(0);
+    const busiest = async () =>
+      (await third.rpc<Result<'forecast'>>('forecast', { resource: `${HOST}/popular` })).regions[0];
+    // An epoch counts a summary that arrives while it forecasts, but only the next one forecasts from it.
+    await expect.poll(busiest, { timeout: SIX_EPOCHS_MS }).toMatchObject({ region: 'r0' });
+    expect((await busiest())?.mean[0]).toBeGreaterThan(0);
   });
 
   it('agrees on one decision that has the proposals of all PoPs', async () => {
