@@ -13,6 +13,8 @@ const root = resolve(import.meta.dirname, '../..');
  * the upgrade test starts an older release by changing the directory.
  */
 export const PROGRAM = process.env.TEST_PROGRAM ?? 'node/presage.ts';
+/** The absolute path of that script, for the commands that tests run. */
+export const PRESAGE = resolve(root, PROGRAM);
 
 /** Running daemons, which are killed when the test process exits. */
 const running = new Set<ChildProcess>();

@@ -8,7 +8,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { startPebble } from '../acme/pebble.ts';
 import { startResolver } from '../acme/resolver.ts';
 import { startCluster } from '../e2e/cluster.ts';
-import { type Daemon, scratch } from '../e2e/daemon.ts';
+import { type Daemon, PRESAGE, scratch } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';
 import { installed } from '../support/programs.ts';
 
@@ -37,7 +37,7 @@ describe('The hook for DNS-01', () => {
       onTestFinished(() => pebble.stop());
       const env = {
         ...process.env,
-        PRESAGE: `${process.execPath} ${root}/node/presage.ts`,
+        PRESAGE: `${process.execPath} ${PRESAGE}`,
         PRESAGE_DATA_DIR: setAt.dataDir,
       };
 

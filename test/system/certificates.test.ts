@@ -8,7 +8,7 @@ import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { httpsOf, type Pebble, startPebble } from '../acme/pebble.ts';
 import { startResolver } from '../acme/resolver.ts';
 import { startCluster } from '../e2e/cluster.ts';
-import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
+import { type Daemon, http, PRESAGE, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';
 import { freePort } from '../support/ports.ts';
 import { installed } from '../support/programs.ts';
@@ -98,7 +98,7 @@ describe.runIf(installed('pebble', 'openssl'))('Automatic certificates', () => {
     expect(pebble.orders()).toBe(2);
 
     resolver.hosts.set('new.example.test', '127.0.0.1');
-    const command = ['node/presage.ts', 'certificate', 'renew', 'www', '--data-dir', pop.dataDir];
+    const command = [PRESAGE, 'certificate', 'renew', 'www', '--data-dir', pop.dataDir];
     expect((await promisify(execFile)(process.execPath, command)).stdout).toMatch(/www +valid/);
     await servedBy(pebble, [pop], 'new.example.test', first);
     expect(await problemsOf(pop)).toEqual([]);

@@ -6,8 +6,8 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { HeldPromise } from '../../node/cli/demo/report/promises.ts';
 import type { DemoReport } from '../../node/cli/demo/report/report.ts';
 import { seededRandom } from '../../protocol/core/ports/random.ts';
+import { PRESAGE } from '../e2e/daemon.ts';
 
-const PRESAGE = join(import.meta.dirname, '../../node/presage.ts');
 const SPAN_MS = 1_800_000;
 const START = Date.UTC(2015, 4, 17, 10);
 

@@ -8,7 +8,7 @@ import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import type { Signed } from '../../node/cli/sign.ts';
 import { signatureQuery } from '../../protocol/sites/signed-url.ts';
 import { startCluster, type TestCluster } from '../e2e/cluster.ts';
-import { type Daemon, http, scratch, until } from '../e2e/daemon.ts';
+import { type Daemon, http, PRESAGE, scratch, until } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin, type TestOrigin } from '../e2e/origin.ts';
 
 const HOST = 'films.example';
@@ -41,7 +41,7 @@ afterAll(async () => {
 
 /** `presage sign`, as an operator runs it. */
 async function sign(path: string, ...args: string[]): Promise<Signed> {
-  const command = ['node/presage.ts', 'sign', `http://${HOST}${path}`, '--dir', directory, '--json', ...args];
+  const command = [PRESAGE, 'sign', `http://${HOST}${path}`, '--dir', directory, '--json', ...args];
   const { stdout } = await promisify(execFile)(process.execPath, [...command, '--expires', '1h']);
   return JSON.parse(stdout) as Signed;
 }

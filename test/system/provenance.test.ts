@@ -3,11 +3,11 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { startCluster } from '../e2e/cluster.ts';
-import { http, scratch } from '../e2e/daemon.ts';
+import { http, PRESAGE, scratch } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';
 
 const presage = async (...args: string[]) =>
-  (await promisify(execFile)(process.execPath, ['node/presage.ts', ...args])).stdout;
+  (await promisify(execFile)(process.execPath, [PRESAGE, ...args])).stdout;
 
 describe('Responding to a compromised PoP', () => {
   it('lists, revokes and purges its responses by name, without affecting the others', async () => {

@@ -1,5 +1,4 @@
 import { execFile } from 'node:child_process';
-import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import * as v from 'valibot';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -7,14 +6,13 @@ import { rpcClient } from '../../node/admin/rpc/client.ts';
 import { dashboardLink } from '../../node/admin/rpc/dashboard-link.ts';
 import { METHODS } from '../../node/admin/rpc/methods/methods.ts';
 import { startCluster, type TestCluster } from '../e2e/cluster.ts';
-import { http, scratch } from '../e2e/daemon.ts';
+import { http, PRESAGE, scratch } from '../e2e/daemon.ts';
 import { startOrigin, type TestOrigin } from '../e2e/origin.ts';
 import { expectAccessible } from '../support/accessibility.ts';
 import { launchBrowser, openView } from '../support/browser.ts';
 import { freePort } from '../support/ports.ts';
 import { installed } from '../support/programs.ts';
 
-const CLI = join(import.meta.dirname, '../../node/presage.ts');
 const BLOCK = 'rules = [{ respond = 403 }]\n';
 const BLOCKED = 'The site www fails with 403 from the rule rule-1, since charter 2.';
 const SOON = { timeout: 90_000, interval: 500 };
@@ -36,8 +34,10 @@ describe.runIf(installed('chromium'))('Health of sites', () => {
     page.locator(selector, { hasText }).first().waitFor();
   const presage = (command: string) =>
     new Promise<{ code: unknown; first: string | undefined }>((resolve) =>
-      execFile(process.execPath, [CLI, command, '--data-dir', cluster.pops[0]!.dataDir], (error, stdout) =>
-        resolve({ code: error?.code ?? 0, first: stdout.split('\n')[0] }),
+      execFile(
+        process.execPath,
+        [PRESAGE, command, '--data-dir', cluster.pops[0]!.dataDir],
+        (error, stdout) => resolve({ code: error?.code ?? 0, first: stdout.split('\n')[0] }),
       ),
     );
 

@@ -1,13 +1,11 @@
 import { spawn } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { awaitReady, http, scratch, until } from '../e2e/daemon.ts';
+import { awaitReady, http, PRESAGE, scratch, until } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';
 import { freePort } from '../support/ports.ts';
 import { installed } from '../support/programs.ts';
-
-const PROGRAM = resolve(import.meta.dirname, '../../node/presage.ts');
 
 it.skipIf(!installed('systemd-socket-activate'))(
   'A request that waits at a socket of systemd is served by the threads of an upgraded PoP',
@@ -20,7 +18,7 @@ it.skipIf(!installed('systemd-socket-activate'))(
     const flags = ['--data-dir', dataDir, '--origin', origin.url, '--http', address, '--dns', 'off'];
     const child = spawn(
       'systemd-socket-activate',
-      ['--listen', address, process.execPath, PROGRAM, 'start', ...flags, '--http-threads', '2'],
+      ['--listen', address, process.execPath, PRESAGE, 'start', ...flags, '--http-threads', '2'],
       { stdio: ['ignore', 'pipe', 'pipe'] },
     );
     onTestFinished(() => void child.kill('SIGKILL'));

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { http, scratch, startDaemon } from '../e2e/daemon.ts';
+import { http, PRESAGE, scratch, startDaemon } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';
 
 const site = (id: string, origin: string) =>
@@ -47,7 +47,7 @@ it('serves the sites of presage.toml, reloads them on SIGHUP, and keeps them if 
 
   reload(`dataDir = "data"\n${site('a', first.url)}private = true`);
   await expect.poll(async () => (await get('a')).status).toBe(401);
-  const sign = ['node/presage.ts', 'sign', 'http://a.test/text', '--expires', '1h', '--config', file];
+  const sign = [PRESAGE, 'sign', 'http://a.test/text', '--expires', '1h', '--config', file];
   const { pathname, search } = new URL(String(execFileSync(process.execPath, sign)));
   expect((await get('a', pathname + search)).status).toBe(200);
 

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../node/admin/rpc/methods/methods.ts';
-import { http, scratch, startDaemon } from '../e2e/daemon.ts';
+import { http, PRESAGE, scratch, startDaemon } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin } from '../e2e/origin.ts';
 import { ROOT } from '../support/package.ts';
 import { IS_LONG, installed } from '../support/programs.ts';
@@ -92,7 +92,7 @@ describe.runIf(installed('systemd-analyze', 'python3'))('The system call filter 
     const found = (await status()).fastPathsOff?.filter(({ name }) => name !== 'reads') ?? [];
     expect(found.map(({ name }) => name)).toEqual(off);
     for (const command of IS_LONG ? ['status', 'doctor'] : []) {
-      const { stdout } = spawnSync(process.execPath, ['node/presage.ts', command, '--data-dir', dataDir], {
+      const { stdout } = spawnSync(process.execPath, [PRESAGE, command, '--data-dir', dataDir], {
         cwd: ROOT,
       });
       for (const { effect } of found) expect(String(stdout).replace(/\s+/g, ' ')).toContain(effect);

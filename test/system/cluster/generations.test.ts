@@ -5,10 +5,9 @@ import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { startCluster } from '../../e2e/cluster.ts';
-import { type Daemon, scratch, until } from '../../e2e/daemon.ts';
+import { type Daemon, PRESAGE, scratch, until } from '../../e2e/daemon.ts';
 import { IS_LONG } from '../../support/programs.ts';
 
-const PROGRAM = join(import.meta.dirname, '../../../node/presage.ts');
 const RUNBOOKS = readFileSync(join(import.meta.dirname, '../../../docs/guides/troubleshooting.md'), 'utf8');
 const statusOf = (pop: Daemon) => pop.rpc<Result<'status'>>('status');
 const has = (pop: Daemon, problem: string) =>
@@ -27,7 +26,7 @@ it.runIf(IS_LONG)(
     const { pops } = cluster;
     onTestFinished(async () => void (await Promise.all(pops.map((pop) => pop.stop('SIGKILL')))));
     const keys = async (...words: string[]) =>
-      (await promisify(execFile)(process.execPath, [PROGRAM, 'keys', ...words, '--dir', directory])).stdout;
+      (await promisify(execFile)(process.execPath, [PRESAGE, 'keys', ...words, '--dir', directory])).stdout;
     const survivor = pops[1]!;
     const purged = async () => {
       const { acknowledged, missing } = await survivor.rpc<Result<'purge'>>('purge', {

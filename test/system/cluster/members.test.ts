@@ -8,7 +8,7 @@ import { encodeCertificateFile, readCertificate } from '../../../node/cluster/fi
 import { openOperator } from '../../../node/cluster/issue.ts';
 import { issueCertificate } from '../../../protocol/cluster/membership/certificate.ts';
 import { startCluster } from '../../e2e/cluster.ts';
-import { type Daemon, http, scratch, startDaemon, until } from '../../e2e/daemon.ts';
+import { type Daemon, http, PRESAGE, scratch, startDaemon, until } from '../../e2e/daemon.ts';
 import { IS_LONG } from '../../support/programs.ts';
 import { scriptOf } from '../docs/page.ts';
 
@@ -29,7 +29,7 @@ async function runRunbook(directory: string, via: Daemon): Promise<void> {
     .replace(/^## .*/ms, '')
     .replace('--dir operator', `--dir "${directory}"`)
     .replace('127.0.0.1:7401', String(via.ready.p2p));
-  const presage = `presage() { "${process.execPath}" "${root}/node/presage.ts" "$@"; }`;
+  const presage = `presage() { "${process.execPath}" "${PRESAGE}" "$@"; }`;
   await promisify(execFile)('bash', ['-c', `${presage}\n${scriptOf(page)}`]);
 }
 

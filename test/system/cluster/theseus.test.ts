@@ -3,15 +3,14 @@ import { once } from 'node:events';
 import { copyFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
-import { type Daemon, http, scratch, startDaemon, until } from '../../e2e/daemon.ts';
+import { type Daemon, http, PRESAGE, scratch, startDaemon, until } from '../../e2e/daemon.ts';
 import { IS_LONG } from '../../support/programs.ts';
 
-const PRESAGE = resolve(import.meta.dirname, '../../../node/presage.ts');
 const NAMES = ['a', 'b', 'c'];
 const PAGES = 20;
 /** The PoPs that die together in each step. */

@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
-import { http, scratch, startDaemon, until } from '../../e2e/daemon.ts';
+import { http, PRESAGE, scratch, startDaemon, until } from '../../e2e/daemon.ts';
 import { scriptOf } from './page.ts';
 
 const root = resolve(import.meta.dirname, '../../..');
@@ -37,7 +37,7 @@ it('runs the runbooks of a standalone PoP as written', async () => {
     .replaceAll('http://127.0.0.1:8080', String(daemon.ready.http))
     .replaceAll('/var/lib/presage', dataDir);
   const programs = [
-    `presage() { "${process.execPath}" "${root}/node/presage.ts" "$@" --data-dir "${dataDir}"; }`,
+    `presage() { "${process.execPath}" "${PRESAGE}" "$@" --data-dir "${dataDir}"; }`,
     `systemctl() { kill -HUP ${daemon.process.pid}; }`,
   ];
   const { stdout } = await promisify(execFile)('bash', ['-c', [...programs, scriptOf(page)].join('\n')]);

@@ -1,7 +1,7 @@
-import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../../../node/admin/rpc/methods/methods.ts';
 import { startCluster, type TestCluster } from '../../../e2e/cluster.ts';
+import { PRESAGE } from '../../../e2e/daemon.ts';
 import { IS_LONG, installed } from '../../../support/programs.ts';
 import { inTurn } from '../../../support/turns.ts';
 import { Relay } from '../relay.ts';
@@ -14,7 +14,6 @@ import { Run } from './run.ts';
 
 /** Whether the advice also goes through a trial and `presage apply`, and a last run loses a PoP. */
 const IS_OPERATED = process.env.TEST_OPERATED === '1';
-const PRESAGE = join(import.meta.dirname, '../../../../node/presage.ts');
 
 /** Returns the keys of the site in each mode that a program has. The advice is known only after the default run. */
 const modesOf = ({ preset, rules }: Program): Record<string, string> => ({
