@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import { copyFile, mkdir, mkdtemp, readdir, rename, rm, symlink, writeFile } from 'node:fs/promises';
+import { copyFile, mkdir, mkdtemp, readdir, rename, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import { Level } from 'level';
@@ -67,15 +67,19 @@ async function openChecked(directory: string, { log, metrics }: LevelOptions): P
   const names = await namesIn(directory);
   const tables = names.filter(isTable);
   const faults = await faultsOf(directory, tables);
+  const unreadable = new Map<string, string | undefined>();
+  for (const [name, fault] of faults)
+    if (fault === 'unreadable') unreadable.set(name, await stampOf(join(directory, name)));
   // LevelDB would take the directory for a new one, and delete its files.
   const isHeadless = !names.includes('CURRENT') && names.some((name) => isTable(name) || isLog(name));
   let reason = 'CURRENT is missing';
   try {
     if (!isHeadless) {
       const store = await openAt(directory);
-      // Opening has deleted the tables that a crash left unfinished.
-      const left = await namesIn(directory);
-      const damaged = [...faults].filter(([name, fault]) => fault === 'damaged' || left.includes(name));
+      // Opening deletes a table that a crash has left unfinished, or writes a new one under its name.
+      for (const [name, stamp] of unreadable)
+        if ((await stampOf(join(directory, name))) !== stamp) unreadable.delete(name);
+      const damaged = [...faults].filter(([name, fault]) => fault === 'damaged' || unreadable.has(name));
       if (damaged.length === 0) return { store, isRepaired: false, close: () => store.close() };
       await store.close();
       reason = `wrong checksums in ${damaged.map(([name]) => name).join(', ')}`;
@@ -88,8 +92,7 @@ async function openChecked(directory: string, { log, metrics }: LevelOptions): P
   await probeRoom(directory);
   log.warn('the database is damaged; repairing it, some records may be lost', { directory, reason });
   metrics.count('errors_total', { code: 'STORE_CORRUPT' });
-  const unreadable = [...faults.keys()].filter((name) => faults.get(name) === 'unreadable');
-  const store = await repair(directory, unreadable).catch(async (error: unknown) => {
+  const store = await repair(directory, [...unreadable.keys()]).catch(async (error: unknown) => {
     if (storeError(error, directory).code !== 'STORE_CORRUPT') throw error;
     log.error('the database cannot be repaired; starting an empty one', { reason: reasonOf(error) });
     await setAside(directory, await namesIn(directory));
@@ -110,6 +113,13 @@ async function faultsOf(directory: string, tables: readonly string[]) {
   }
   return faults;
 }
+
+/** Returns a text that changes when a file is written, or undefined if the file is gone. */
+const stampOf = (path: string): Promise<string | undefined> =>
+  stat(path).then(
+    ({ mtimeMs, size }) => `${mtimeMs} ${size}`,
+    () => undefined,
+  );
 
 async function openAt(directory: string): Promise<LevelStore> {
   const store: LevelStore = new Level(directory, { keyEncoding: 'utf8', valueEncoding: 'view' });

@@ -176,6 +176,18 @@ describe('LevelDB database', () => {
     },
   );
 
+  // Opening writes the log into a table with the next free number, which the unfinished table may have.
+  it.each([4, 5, 6, 7])('keeps all records if a crash has left table %i unfinished', async (number) => {
+    let database = await open();
+    await database.table(spec).put('a', thing(1), { sync: true });
+    await database.close();
+    writeFileSync(join(directory, `00000${number}.ldb`), Buffer.alloc(5_000, 0xa5));
+    database = await open();
+    const found = await database.table(spec).get('a');
+    await database.close();
+    expect([found, database.wasRepaired]).toEqual([thing(1), false]);
+  });
+
   it.each(['CURRENT', 'MANIFEST'])('keeps the records if %s is missing', async (part) => {
     let database = await open();
     await database.table(spec).put('a', thing(1), { sync: true });
