@@ -70,6 +70,8 @@ export class ReplicaFills {
       return outgoing && new SliceReader(this.#context, fills, file, fillFor(ofSlices, outgoing, details));
     };
     const slice = sliceOf(name.key);
+    // The demand for a slice outlasts its version. The origin would answer each request with the whole new file.
+    if (fills.slicer.isRetired(slice?.file)) return undefined;
     if (slice) return (await readerOf(slice.file))?.store(slice.index);
     const usual = options.variant ? [] : prefetcher.variants.fieldsFor(name.key);
     if (!isAnnounced && (!usual || fills.cacheability.isFutile(name))) return undefined;

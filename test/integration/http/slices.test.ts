@@ -5,7 +5,13 @@ import { request } from 'undici';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { key16Of } from '../../../protocol/core/ids.ts';
-import { HEAD_BYTES, STORED_HEAD_BYTES, sliceKey, sliceOf } from '../../../protocol/core/slices.ts';
+import {
+  HEAD_BYTES,
+  type Slice,
+  STORED_HEAD_BYTES,
+  sliceKey,
+  sliceOf,
+} from '../../../protocol/core/slices.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { FileOrigin, MIB } from '../../support/file-origin.ts';
 
@@ -155,6 +161,26 @@ describe('Sliced files', () => {
     joined.resolve();
     await expect(copy).rejects.toMatchObject({ code: 'ORIGIN_UNREACHABLE' });
     await client;
+  });
+
+  it('replicates no further slices of a version that the origin has replaced', async () => {
+    await begin();
+    const { edge, site } = under;
+    const copy = (slice: Slice) => {
+      const key = sliceKey(slice);
+      const name = { key, key16: key16Of(key, site.secret) };
+      return edge.replication.copy(site, name, { source: 'plan', pace: async () => undefined });
+    };
+    await expectRange(0, MIB);
+    await stored(1);
+    const { file } = sliceOf(slices()[0]!.key)!;
+    origin.put('/film', randomBytes(FILM.length), '"new"');
+    await expect(copy({ file, index: 1 })).rejects.toMatchObject({ code: 'ORIGIN_CHANGED' });
+
+    const asked = origin.requests.length;
+    for (const index of [1, 2]) expect(await copy({ file, index })).toBeUndefined();
+    expect(origin.requests).toHaveLength(asked);
+    expect(await copy({ file: { ...file, validator: '"new"' }, index: 1 })).toMatchObject({ size: MIB });
   });
 
   it('answers conditions, HEAD and unsatisfiable ranges from the head alone', async () => {
