@@ -66,10 +66,7 @@ export async function probeRoom(directory: string): Promise<void> {
 async function openChecked(directory: string, { log, metrics }: LevelOptions): Promise<Opened> {
   const names = await namesIn(directory);
   const tables = names.filter(isTable);
-  const faults = await faultsOf(directory, tables);
-  const unreadable = new Map<string, string | undefined>();
-  for (const [name, fault] of faults)
-    if (fault === 'unreadable') unreadable.set(name, await stampOf(join(directory, name)));
+  const { damaged, unreadable } = await faultsOf(directory, tables);
   // LevelDB would take the directory for a new one, and delete its files.
   const isHeadless = !names.includes('CURRENT') && names.some((name) => isTable(name) || isLog(name));
   let reason = 'CURRENT is missing';
@@ -79,10 +76,10 @@ async function openChecked(directory: string, { log, metrics }: LevelOptions): P
       // Opening deletes a table that a crash has left unfinished, or writes a new one under its name.
       for (const [name, stamp] of unreadable)
         if ((await stampOf(join(directory, name))) !== stamp) unreadable.delete(name);
-      const damaged = [...faults].filter(([name, fault]) => fault === 'damaged' || unreadable.has(name));
-      if (damaged.length === 0) return { store, isRepaired: false, close: () => store.close() };
+      const faulty = tables.filter((name) => damaged.has(name) || unreadable.has(name));
+      if (faulty.length === 0) return { store, isRepaired: false, close: () => store.close() };
       await store.close();
-      reason = `wrong checksums in ${damaged.map(([name]) => name).join(', ')}`;
+      reason = `wrong checksums in ${faulty.join(', ')}`;
     }
   } catch (error) {
     if (storeError(error, directory).code !== 'STORE_CORRUPT') throw error;
@@ -102,16 +99,19 @@ async function openChecked(directory: string, { log, metrics }: LevelOptions): P
   return { store, isRepaired: true, close: () => store.close() };
 }
 
+/** Returns the names of the damaged tables, and the stamps of the unreadable ones by name. */
 async function faultsOf(directory: string, tables: readonly string[]) {
-  const faults = new Map<string, 'damaged' | 'unreadable'>();
+  const damaged = new Set<string>();
+  const unreadable = new Map<string, string | undefined>();
   for (const name of tables) {
     // LevelDB reports other errors itself, such as missing permissions.
     const state = await checkTable(join(directory, name)).catch((error: NodeJS.ErrnoException) =>
       error.syscall && error.code !== 'EIO' ? 'intact' : 'unreadable',
     );
-    if (state !== 'intact') faults.set(name, state);
+    if (state === 'damaged') damaged.add(name);
+    if (state === 'unreadable') unreadable.set(name, await stampOf(join(directory, name)));
   }
-  return faults;
+  return { damaged, unreadable };
 }
 
 /** Returns a text that changes when a file is written, or undefined if the file is gone. */

@@ -56,6 +56,13 @@ async function expectRange(start: number, end: number, file: Buffer = FILM, rang
 const slices = () => [...under.index.replicas.values()].flat().filter(({ key }) => sliceOf(key));
 const stored = (count: number) => expect.poll(() => slices().length, { timeout: 30_000 }).toBe(count);
 
+function replicate(slice: Slice) {
+  const { edge, site } = under;
+  const key = sliceKey(slice);
+  const name = { key, key16: key16Of(key, site.secret) };
+  return edge.replication.copy(site, name, { source: 'plan', pace: async () => undefined });
+}
+
 describe('Sliced files', () => {
   it('fetches only the missing slices, with If-Range', async () => {
     await begin();
@@ -145,16 +152,14 @@ describe('Sliced files', () => {
     await begin();
     await expectRange(0, MIB);
     await stored(1);
-    const { edge, site } = under;
-    const key = sliceKey({ ...sliceOf(slices()[0]!.key)!, index: 1 });
+    const { edge } = under;
     const joined = Promise.withResolvers<void>();
     vi.spyOn(edge.core.context.deps.origin, 'fetch').mockImplementationOnce(async () => {
       await joined.promise;
       throw new PresageError('ORIGIN_UNREACHABLE', undefined, data);
     });
     const joins = vi.spyOn(edge.fills, 'join');
-    const name = { key, key16: key16Of(key, site.secret) };
-    const copy = edge.replication.copy(site, name, { source: 'plan', pace: async () => undefined });
+    const copy = replicate({ ...sliceOf(slices()[0]!.key)!, index: 1 });
     await expect.poll(() => joins.mock.calls).toHaveLength(1);
     const client = expectRange(5, MIB + 5);
     await expect.poll(() => joins.mock.calls).toHaveLength(2);
@@ -165,22 +170,16 @@ describe('Sliced files', () => {
 
   it('replicates no further slices of a version that the origin has replaced', async () => {
     await begin();
-    const { edge, site } = under;
-    const copy = (slice: Slice) => {
-      const key = sliceKey(slice);
-      const name = { key, key16: key16Of(key, site.secret) };
-      return edge.replication.copy(site, name, { source: 'plan', pace: async () => undefined });
-    };
     await expectRange(0, MIB);
     await stored(1);
     const { file } = sliceOf(slices()[0]!.key)!;
     origin.put('/film', randomBytes(FILM.length), '"new"');
-    await expect(copy({ file, index: 1 })).rejects.toMatchObject({ code: 'ORIGIN_CHANGED' });
+    await expect(replicate({ file, index: 1 })).rejects.toMatchObject({ code: 'ORIGIN_CHANGED' });
 
     const asked = origin.requests.length;
-    for (const index of [1, 2]) expect(await copy({ file, index })).toBeUndefined();
+    for (const index of [1, 2]) expect(await replicate({ file, index })).toBeUndefined();
     expect(origin.requests).toHaveLength(asked);
-    expect(await copy({ file: { ...file, validator: '"new"' }, index: 1 })).toMatchObject({ size: MIB });
+    expect(await replicate({ file: { ...file, validator: '"new"' }, index: 1 })).toMatchObject({ size: MIB });
   });
 
   it('answers conditions, HEAD and unsatisfiable ranges from the head alone', async () => {
