@@ -9,6 +9,7 @@ import { record } from '../core/wire/fields.ts';
 import { within } from '../core/wire/limits.ts';
 import { converted, type Value } from '../core/wire/packing.ts';
 import { indexIn, key16, popId, regionId, rows, text, uint } from '../core/wire/schemas.ts';
+import { fileKindOf, KINDS } from '../sites/file-types.ts';
 
 // Demand summaries. To forecast and replicate, each PoP needs to know what clients request elsewhere, but access logs
 // are too large and too revealing to exchange. So each PoP counts its requests for one epoch (`window.ts`), and gossips
@@ -91,78 +92,8 @@ export interface Summary {
   readonly coRequested: readonly (readonly [leader: number, follower: number, count: number])[];
 }
 
-/** Classes of content. Messages contain the index, so only append. */
-export const KINDS = [
-  'other',
-  'page',
-  'image',
-  'video',
-  'audio',
-  'script',
-  'style',
-  'font',
-  'archive',
-  'data',
-] as const;
-
-const EXTENSIONS: Readonly<Record<string, (typeof KINDS)[number]>> = {
-  html: 'page',
-  htm: 'page',
-  php: 'page',
-  gif: 'image',
-  jpg: 'image',
-  jpeg: 'image',
-  png: 'image',
-  webp: 'image',
-  avif: 'image',
-  svg: 'image',
-  ico: 'image',
-  xbm: 'image',
-  mp4: 'video',
-  m4s: 'video',
-  ts: 'video',
-  webm: 'video',
-  mpg: 'video',
-  mpeg: 'video',
-  mov: 'video',
-  avi: 'video',
-  m3u8: 'video',
-  mp3: 'audio',
-  ogg: 'audio',
-  wav: 'audio',
-  au: 'audio',
-  js: 'script',
-  mjs: 'script',
-  wasm: 'script',
-  css: 'style',
-  woff: 'font',
-  woff2: 'font',
-  ttf: 'font',
-  zip: 'archive',
-  gz: 'archive',
-  tgz: 'archive',
-  xz: 'archive',
-  zst: 'archive',
-  deb: 'archive',
-  rpm: 'archive',
-  iso: 'archive',
-  json: 'data',
-  xml: 'data',
-  txt: 'data',
-  csv: 'data',
-};
-
 /** Guesses the class of content from the file extension. Returns an index in `KINDS`. */
-export function kindOfPath(path: string): number {
-  const query = path.indexOf('?');
-  const bare = query < 0 ? path : path.slice(0, query);
-  const name = bare.slice(bare.lastIndexOf('/') + 1);
-  const dot = name.lastIndexOf('.');
-  if (dot < 0) return 1;
-  const extension = name.slice(dot + 1).toLowerCase();
-  const kind = (Object.hasOwn(EXTENSIONS, extension) && EXTENSIONS[extension]) || 'other';
-  return KINDS.indexOf(kind);
-}
+export const kindOfPath = (path: string): number => KINDS.indexOf(fileKindOf(path));
 
 /** 16-bit FNV-1a hash of the key up to its last slash, never 0: the `group` of a `SummaryResource`. */
 export function groupOfKey(key: string): number {

@@ -1,6 +1,7 @@
 import { countBits } from '../core/math/integers.ts';
 import { isSizeOfPiece } from '../core/slices.ts';
-import { type ClientBits, KINDS } from '../demand/summary.ts';
+import type { ClientBits } from '../demand/summary.ts';
+import { KINDS } from '../sites/file-types.ts';
 
 // A few requests at another PoP say little about whether a replica would be used here. So `Utility` learns that chance
 // for classes of similar resources. This file assigns the classes, from *sightings*: the rows of demand summaries.

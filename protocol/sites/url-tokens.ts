@@ -1,3 +1,5 @@
+import { extensionPattern } from './file-types.ts';
+
 // A link may grant access by a token in any place, and under any name. Only the origin knows, but a token must be hard to
 // guess, so it is long and looks random. Hashes and ids look the same. Use this only to show or to serve less.
 
@@ -16,7 +18,9 @@ const READABLE = /^(?:\w{0,6}|\d+x\d+|(?:[a-z]*(?:[A-Z][a-z]{2,})*|[A-Z]+)\d*)$/
 /** Seconds or milliseconds since 1970. A signed link states when it was made, or when it expires. */
 const UNIX_TIME = /(?<![a-z\d])[12]\d{9}(?:\d{3})?(?![a-z\d])/i;
 /** The name of a script, style or font, or the parameter with its version. Builds put hashes and times there. */
-const BUILD_MARK = /(?<=\/)[^/?]*\.(?:m?js|css|wasm|woff2?)(?:\?(?:v|ver|version)=[\w.-]*)?$/;
+const BUILD_MARK = new RegExp(
+  `(?<=/)[^/?]*${extensionPattern('bundled')}(?:[?](?:v|ver|version)=[\\w.-]*)?$`,
+);
 
 const isRandom = (run: string): boolean =>
   UNBROKEN.test(run) || (run.replace(/%../g, '-').match(CHANGE)?.length ?? 0) >= CHANGES_MIN;

@@ -5,6 +5,7 @@ import type { Trend, Trending } from '../../../forecasting/signals/trends.ts';
 import { ROWS_MAX } from '../../../protocol/admin/monitoring/messages.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import type { Announcement } from '../../../protocol/demand/announcement.ts';
+import { extensionPattern } from '../../../protocol/sites/file-types.ts';
 import { ASK_MS } from '../rpc/methods/method.ts';
 import { keysOf } from '../rpc/results/names.ts';
 import { type MonitorParts, realTime } from './parts.ts';
@@ -15,7 +16,7 @@ const CANDIDATES_MAX = 50;
 const ANNOUNCED_MAX = 3;
 /** Announcements that start later are not listed as rising yet, real ms. */
 const SOON_MS = 3_600_000;
-const SEGMENT = /^(.*\/)[^/?]*\.(?:ts|m4s|m4a|m4v|aac|cmf[av]|vtt)(?:\?|$)/;
+const SEGMENT = new RegExp(`^(.*/)[^/?]*${extensionPattern('streamed')}(?:[?]|$)`);
 
 /** Returns the announcements of all PoPs, earliest first, in real time. */
 export async function announcements(parts: Pick<MonitorParts, 'actors' | 'demand'>): Promise<Announcement[]> {

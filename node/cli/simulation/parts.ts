@@ -1,4 +1,5 @@
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { extensionPattern } from '../../../protocol/sites/file-types.ts';
 import type { LogEntry } from '../../ingest/logs/formats/entry.ts';
 import type { Trace } from './trace.ts';
 
@@ -7,7 +8,7 @@ const PART_S = 1;
 const PARTS_MAX = 64;
 /** Maximum number of recent requests for pages that are remembered. */
 const RECENT_MAX = 65_536;
-const PART_NAME = /\.(?:css|m?js|avif|gif|jpe?g|png|svg|webp|woff2?|[ot]tf)(?:\?|$)/i;
+const PART_NAME = new RegExp(`${extensionPattern('part')}(?:[?]|$)`, 'i');
 
 /** Whether a URL looks like something that a page or a style sheet embeds. */
 export const isPartName = (url: string): boolean => PART_NAME.test(url);

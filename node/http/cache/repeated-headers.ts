@@ -3,6 +3,7 @@ import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { lasts } from '../../../protocol/core/clock-steps.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
+import { hasFileTrait } from '../../../protocol/sites/file-types.ts';
 import type { CountedRequest } from '../admission/request.ts';
 import { unpackClientHeaders } from '../semantics/client-headers.ts';
 import { type Fields, firstOf, withoutFields } from '../semantics/fields.ts';
@@ -16,8 +17,6 @@ const ASK_AGAIN_MS = 5_000;
 const ASKED_MAX = 1_024;
 /** Time between two counted hits on one response, demand ms. */
 const COUNT_AGAIN_MS = 1_000;
-/** The files that origins protect from being embedded by other sites. */
-const EMBEDDED = /\.(?:avif|gif|jpe?g|png|svg|webp|mp[34]|webm)$/i;
 
 interface Deps {
   readonly clock: Clock;
@@ -99,7 +98,7 @@ export class RepeatedHeaders {
     const fields = this.fieldsFor(site, key, clientHeaders);
     const type = typeOf(key);
     const isKnown = clientHeaders !== undefined || (this.#usual.of(type) && firstOf(fields, 'referer'));
-    if (isKnown || !EMBEDDED.test(type)) return fields;
+    if (isKnown || !hasFileTrait(type, 'embedded')) return fields;
     const referer = `${isHttps ? 'https' : 'http'}://${hostOf(key)}/`;
     return this.harmlessOf(site, key, [...withoutFields(fields, 'referer'), ['referer', referer]]);
   }

@@ -1,4 +1,5 @@
 import { PART_BYTES_MIN } from '../../../protocol/routing/uplink.ts';
+import { hasFileTrait } from '../../../protocol/sites/file-types.ts';
 import { hostName } from '../../../protocol/sites/key.ts';
 import type { Admitted } from '../admission/exchange.ts';
 import { type EdgeRequest, isPrivate } from '../admission/request.ts';
@@ -18,7 +19,6 @@ import { changesFor, withCors } from './ruled-fields.ts';
 
 /** Documents whose links are relative to their URL. A player that got its playlist elsewhere would never come back. */
 const LINKING_TYPE = /^[^;]*(?:html|[/+]xml|json|css|script|mpegurl)\s*(?:;|$)/i;
-const PLAYLIST = /^[^?]*\.(?:m3u8?|mpd)(?:$|\?)/i;
 /** Conditions on headers that a client changes or omits for another host. */
 const CHANGING_HEADER = /^!?(?:cookie|host|origin|referer|sec-fetch)/i;
 /** Headers that a browser sets itself, or that a script may send to another host without a preflight. */
@@ -40,7 +40,8 @@ export function overflowingBytes(
   if (!isShared || (status !== 200 && !file) || !mayMove(admitted)) return 0;
   const changes = changesFor(reply, resolved, request, pop) ?? {};
   const fields = withCors(withChanges(reply.fields, changes), resolved, request);
-  if (PLAYLIST.test(resolved.path) || LINKING_TYPE.test(firstOf(fields, 'content-type') ?? '')) return 0;
+  if (hasFileTrait(resolved.path, 'playlist') || LINKING_TYPE.test(firstOf(fields, 'content-type') ?? ''))
+    return 0;
   if (firstOf(fields, 'set-cookie') !== undefined || !canFollow(request, fields)) return 0;
   const whole = { ...reply, status: 200, body: { size: (file ?? body).size, read: body.read } };
   const { size = 0 } = narrowed(whole, request, deps.clock.now()).body;

@@ -1,5 +1,6 @@
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
+import { extensionPattern } from '../../../protocol/sites/file-types.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import type { CachePolicy } from '../semantics/cache-policy.ts';
@@ -12,6 +13,7 @@ const ENDLESS_MS = 20_000;
 export const DOUBT_MS = 500;
 const FILE_TYPE =
   /^(?:image\/|font\/|application\/(?:x-)?(?:pdf|wasm|zip|gzip|zstd|xz|bzip2|tar|java-archive)\b)/i;
+const FRAGMENT = new RegExp(`${extensionPattern('fragment')}$`);
 const PAGE_TYPE = /^[^;]*(?:html|css|javascript|xml)\s*(?:;|$)/i;
 
 /**
@@ -38,7 +40,7 @@ export function endOf(
 
 /** An encoder for low latency sends a segment while it writes it. Under the preset `hls`, a number tells a `.ts` from a channel. */
 export const isSegment = ({ path, site }: Resolved): boolean =>
-  /\.(?:m4s|m4f|fmp4|cmf[vat])$/.test(withoutQuery(path)) ||
+  FRAGMENT.test(withoutQuery(path)) ||
   (site.preset?.name === 'hls' && /\d/.test(withoutQuery(path).replace(/\.\w+$/, '')));
 
 /** Yields a body, and calls `found` once if it is a stream. The time that its reader takes does not count. */

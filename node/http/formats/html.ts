@@ -1,3 +1,4 @@
+import { extensionPattern } from '../../../protocol/sites/file-types.ts';
 import { scanCss } from './css.ts';
 import { isLoaded } from './links.ts';
 import { type Attributes, MarkupParser } from './markup.ts';
@@ -6,7 +7,7 @@ import { absolute, type Outline } from './outline.ts';
 
 /** Elements whose content browsers do not load. */
 const INERT = new Set(['template', 'noscript']);
-const PLAYLIST = /\.(?:m3u8|mpd)(?:$|\?)/i;
+const PLAYLIST = new RegExp(`${extensionPattern('manifest')}(?:[?]|$)`, 'i');
 /** A URL of a `srcset`, which may contain commas, and its descriptor. */
 const CANDIDATE = /([^\s,](?:\S*[^\s,])?)(?:,|\s([^,]*)|$)/g;
 /** Maximum number of sizes in one `srcset`, and of sources in one picture. */

@@ -1,3 +1,4 @@
+import { namesFile } from '../../../protocol/sites/file-types.ts';
 import { type Fields, firstOf } from './fields.ts';
 
 /** Whether a media type is that of gRPC. gRPC-Web is ordinary HTTP, and does not count. */
@@ -9,15 +10,6 @@ export const isEventStream = (type = ''): boolean => /^text\/event-stream\s*(?:;
 export function hasEvents(headers: Fields): boolean {
   const type = firstOf(headers, 'content-type') ?? '';
   return isEventStream(type) || /^multipart\/x-mixed-replace\s*(?:;|$)/i.test(type);
-}
-
-const EXTENSION = /^[^?#]*\/[^/?#]*\.([a-z][a-z\d]{0,11})(?:[?#]|$)/i;
-const PAGE_EXTENSION = /^(?:[sxp]?html?|php\d?|aspx?|jspx?|jsf|cfm|cgi|pl|py|do|action)$/i;
-
-/** Whether a key has an extension that programs do not use for their pages. */
-export function namesFile(key: string): boolean {
-  const extension = EXTENSION.exec(key)?.[1];
-  return extension !== undefined && !PAGE_EXTENSION.test(extension);
 }
 
 /** Whether a response is HTML under the name of another type of file, as applications send it for a missing script. */

@@ -1,6 +1,6 @@
+import { hasFileTrait, namesFile } from '../../../protocol/sites/file-types.ts';
 import { isCompressible } from './codings.ts';
 import { type Fields, firstOf, linesOf } from './fields.ts';
-import { namesFile } from './media-types.ts';
 import { FACTS } from './variants.ts';
 import type { RequestLines } from './vary.ts';
 import { canonicalEncodings } from './vary.ts';
@@ -17,14 +17,12 @@ import { canonicalEncodings } from './vary.ts';
 // - nginx states no Vary by default, so after one request by curl, all browsers would get the page uncompressed. Such a
 //   response therefore gets a Vary, and the first browser fetches its own (`lacksOffer`).
 
-const STATIC_TEXT =
-  /^[^?]*\/[^?]*\.(?:html?|css|[cm]?js|map|webmanifest|svg|xml|rss|atom|ico|[ot]tf)(?:\?|$)/i;
 const DATA_FILE = /^[^?]*\.(?:json|txt)(?:\?|$)/i;
 const OFFER = /(?:^|\n)accept-encoding\n=(.*)\n/;
 
 /** Whether a key names a page, or a part of one that origins compress. */
 export const namesText = (key: string): boolean =>
-  !namesFile(key) || STATIC_TEXT.test(key) || DATA_FILE.test(key);
+  !namesFile(key) || hasFileTrait(key, 'text') || DATA_FILE.test(key);
 
 /** Whether the origin might have compressed a page or a part of one, had the `request` offered a coding. */
 export const lacksOffer = (
@@ -34,7 +32,7 @@ export const lacksOffer = (
   size: number | undefined,
 ): boolean =>
   canonicalEncodings(linesOf(request, 'accept-encoding')) === '' &&
-  (STATIC_TEXT.test(key) || /^text\/html\b/i.test(firstOf(response, 'content-type') ?? '')) &&
+  (hasFileTrait(key, 'text') || /^text\/html\b/i.test(firstOf(response, 'content-type') ?? '')) &&
   isCompressible(response, size);
 
 /** Returns the canonical Accept-Encoding with which a variant was fetched, if it varies by that header. */

@@ -1,5 +1,6 @@
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
+import { extensionPattern } from '../../../protocol/sites/file-types.ts';
 import { Directives } from './directives.ts';
 import { type Fields, firstOf, linesOf } from './fields.ts';
 import { isFallback } from './media-types.ts';
@@ -11,7 +12,7 @@ export const REMOVED_FIELD = 'presage-removed';
 const KEEP_MS = 86_400_000;
 
 /** Files that an open page needs. Pictures and documents are left out, because people delete those on purpose. */
-const CODE = /\.(?:m?js|css|wasm|woff2?)$/;
+const CODE = new RegExp(`${extensionPattern('bundled')}$`);
 /** Folders in which bundlers put a hash into every name. That of Vite may look like a word. */
 const BUNDLED = /\/(?:_next\/static|_nuxt|_astro|_app\/immutable)\/|\/assets\/[^/]+-[\w-]{8}\.\w+$/;
 const HASHED = /(?:[/.-][\da-f]{8,64}|[.-](?=[a-z_-]{0,7}[A-Z\d])[\w-]{8})(?:\.(?:chunk|bundle|min))?\.\w+$/;

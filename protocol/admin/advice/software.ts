@@ -1,3 +1,5 @@
+import { hasFileTrait } from '../../sites/file-types.ts';
+
 /** Returns the lines of a response header, joined by line feeds. Its name is in lower case. */
 export type FieldReader = (name: string) => string | undefined;
 
@@ -57,8 +59,6 @@ const SOFTWARE = Object.keys(SIGNS) as Software[];
 
 export const softwareOf = (seen: Seen): Software | undefined => SOFTWARE.find((name) => SIGNS[name](seen));
 
-/** Files that a browser loads for a page, or shows in its place. */
-const ASSET = /\.(css|m?js|wasm|woff2?|[to]tf|eot|png|jpe?g|gif|webp|avif|svg|ico|mp[34]|webm|ogg|pdf)$/i;
 const SERVICE_WORKER = /(\bsw(\.min)?|worker)\.js$/i;
 /** Files of pip, conda, cargo, dnf, Go and Maven that have their version in their name, and never change under it. */
 const PACKAGES = [
@@ -81,7 +81,7 @@ export type SoftwareKind = 'asset' | 'package' | 'page';
 
 export function kindOf({ path, field }: Seen): SoftwareKind | undefined {
   if (variesByCookie(field)) return undefined;
-  if (ASSET.test(path)) return isPage(field) || SERVICE_WORKER.test(path) ? undefined : 'asset';
+  if (hasFileTrait(path, 'asset')) return isPage(field) || SERVICE_WORKER.test(path) ? undefined : 'asset';
   if (isPage(field)) return 'page';
   return isPackage(path) ? 'package' : undefined;
 }
@@ -101,7 +101,7 @@ const TRAITS = {
   secrets: ({ path, field, status, hasAuthorization }) =>
     hasAuthorization ||
     status === 401 ||
-    (status === 403 && ASSET.test(path)) ||
+    (status === 403 && hasFileTrait(path, 'asset')) ||
     /private|no-store/i.test(field('cache-control') ?? ''),
   writes: ({ method, status }) => !READS.has(method) && !UNSUPPORTED.has(status),
   generated: ({ field, status }) =>

@@ -4,10 +4,10 @@ import { PresagePolicy } from '../../../node/cli/simulation/presage.ts';
 import { Replay } from '../../../node/cli/simulation/replay.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import { SLICE_BYTES, STORED_HEAD_BYTES } from '../../../protocol/core/slices.ts';
-import { KINDS } from '../../../protocol/demand/summary.ts';
 import { DemandWindow, type Observation } from '../../../protocol/demand/window.ts';
 import { ReplicaUtility } from '../../../protocol/placement/replica-utility.ts';
 import { PeerHoldings } from '../../../protocol/replication/catalogue/holdings.ts';
+import { KINDS } from '../../../protocol/sites/file-types.ts';
 import { FLEETING_LOADS, spread } from '../../bench/fleeting-loads.ts';
 
 const CAPACITIES = { storageBudgetMiB: 1, storageFreeMiB: 1, fillKiBps: 1, load: 0, state: 'up' } as const;
