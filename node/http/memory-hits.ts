@@ -61,10 +61,7 @@ export class MemoryHits {
     const short = verdict === 'not-modified';
     let form = formOf(requested, stored);
     let encoded = form && form !== stored.coding ? this.#encoded(replica, form) : undefined;
-    if (encoded?.length === 0) {
-      if (form === 'identity') return undefined;
-      [form, encoded] = [stored.coding as Form, undefined];
-    }
+    if (encoded?.length === 0) [form, encoded] = [stored.coding as Form, undefined];
     const isOriginal = !form || form === stored.coding;
     const body = short
       ? undefined
@@ -102,8 +99,7 @@ export class MemoryHits {
     if (request.method !== 'GET' || request.range !== undefined || !request.directives.empty)
       return undefined;
     const own = this.#lookup.select(resolved, request.lines);
-    if (own?.validity === 'valid' && own.stored.fresh(now)) return own.stored;
-    return this.#lookup.selectEquivalent(resolved, request.lines, now)?.stored;
+    return own?.validity === 'valid' && own.stored.fresh(now) ? own.stored : undefined;
   }
 
   #verdict({ conditions }: EdgeRequest, { replica, headers }: StoredResponse): Precondition {

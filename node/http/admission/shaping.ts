@@ -14,11 +14,27 @@ export function withoutReplaced(
   });
 }
 
+/** Returns the cookies of all header lines. */
+export const cookieLineIn = (raw: readonly string[]): string =>
+  raw.filter((_, at) => at % 2 === 1 && isNamed(raw[at - 1] ?? '', 'cookie')).join('; ');
+
+function withCookieLine(raw: readonly string[], line: string): readonly string[] {
+  const others = raw.filter((_, at) => !isNamed(raw[at & ~1] ?? '', 'cookie'));
+  return line === '' ? others : [...others, 'cookie', line];
+}
+
+/** HTTP/2 may give each cookie a line (RFC 9113 §8.2.3). The origin gets one, so the cache must judge them together too. */
+export function withJoinedCookies(raw: readonly string[]): readonly string[] {
+  let lines = 0;
+  for (let at = 0; at < raw.length; at += 2) if (isNamed(raw[at] ?? '', 'cookie')) lines += 1;
+  return lines > 1 ? withCookieLine(raw, cookieLineIn(raw)) : raw;
+}
+
 /** Returns the names of the cookies in header lines. */
 export const cookieNames = (raw: readonly string[]): string[] =>
-  raw
-    .filter((_, at) => at % 2 === 1 && isNamed(raw[at - 1] ?? '', 'cookie'))
-    .flatMap((line) => line.split(';').map((cookie) => pairOf(cookie)[0]))
+  cookieLineIn(raw)
+    .split(';')
+    .map((cookie) => pairOf(cookie)[0])
     .filter((name) => name !== '');
 
 /** Returns the parameters of a target, each as `name=value`. */
@@ -28,16 +44,8 @@ export const parametersOf = (target: string): string[] =>
     .split('&')
     .filter((parameter) => parameter !== '');
 
-/** Returns header lines with only the cookies that `key.cookies` names, in one line. */
+/** Returns header lines with only the cookies that `key.cookies` names. */
 export function withKeyedCookies(raw: readonly string[], names: readonly string[]): readonly string[] {
-  const kept = raw.slice();
-  let cookies = '';
-  for (let at = kept.length - 2; at >= 0; at -= 2) {
-    if (!isNamed(kept[at]!, 'cookie')) continue;
-    if (names.length > 0) cookies = `${kept[at + 1]};${cookies}`;
-    kept.splice(at, 2);
-  }
-  const line = cookies && keptCookies(cookies, names);
-  if (line !== '') kept.push('cookie', line);
-  return kept;
+  const cookies = names.length > 0 ? cookieLineIn(raw) : '';
+  return withCookieLine(raw, cookies && keptCookies(cookies, names));
 }

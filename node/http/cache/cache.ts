@@ -38,11 +38,7 @@ export class Cache {
     const { request, resolved } = requested;
     const now = this.#context.deps.demand.now();
     const why = replicas.length > 0 ? 'vary-miss' : 'uri-miss';
-    let selected = this.#lookup.select(resolved, request.lines, replicas);
-    if (!selected?.stored.fresh(now)) {
-      const other = this.#lookup.selectEquivalent(resolved, request.lines, now);
-      if (other && reuseOf(other, request, now) === 'fresh') selected = other;
-    }
+    const selected = this.#lookup.select(resolved, request.lines, replicas);
     if (!selected) return { why, reply: this.partialReply(requested, { kind: 'hit' }) };
     const { stored } = selected;
     const reuse = reuseOf(selected, request, now);

@@ -40,25 +40,6 @@ export class Lookup {
     }
     return best;
   }
-
-  /**
-   * Returns a fresh response that is stored under an equivalent URL (No-Vary-Search). Purges of either URL apply to it.
-   */
-  selectEquivalent({ key, key16, site }: Resolved, lines: RequestLines, now: number): Selected | undefined {
-    const { equivalentUrls, deps } = this.#context;
-    if (equivalentUrls.empty) return undefined;
-    for (const candidate of equivalentUrls.of(key, key16)) {
-      for (const replica of deps.index.get(candidate.key16)) {
-        const stored = this.#context.stored(replica, site);
-        if (stored.variance?.id !== candidate.variance.id || !stored.fresh(now) || !stored.selectedBy(lines))
-          continue;
-        // Missing slices must be requested under the URL of their head.
-        if (stored.file || stored.isUnconfirmed || deps.index.validity(replica) !== 'valid') continue;
-        if (deps.index.validity({ ...replica, key, key16 }) === 'valid') return { stored, validity: 'valid' };
-      }
-    }
-    return undefined;
-  }
 }
 
 /**

@@ -1,13 +1,8 @@
 import type { Transform } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import { constants, createBrotliCompress, createGzip, createZstdCompress } from 'node:zlib';
-import { coded, PresageError } from '../../../protocol/core/errors.ts';
-import { type Body, decompressed } from '../formats/text.ts';
+import type { Body } from '../formats/text.ts';
 import type { Coding } from '../semantics/codings.ts';
-import { TEXT_SIZES } from '../semantics/codings.ts';
-
-/** The most that gzip can expand. Brotli has no such bound: a kilobyte can hold a gigabyte. */
-const RATIO_MAX = 1_032;
 
 const {
   BROTLI_PARAM_QUALITY,
@@ -69,28 +64,5 @@ export async function* encodedPieces(encoder: Transform, body: Body): AsyncGener
     yield* output;
   } finally {
     encoder.destroy();
-  }
-}
-
-/** Yields a body without its coding, only as fast as it is read. Throws `ORIGIN_PROTOCOL`, or the error of the body. */
-export async function* decodedPieces(body: Body, coding: string): AsyncGenerator<Uint8Array> {
-  let [read, yielded] = [0, 0];
-  async function* counted(): AsyncGenerator<Uint8Array> {
-    for await (const piece of body) {
-      read += piece.length;
-      yield piece;
-    }
-  }
-  try {
-    for await (const piece of decompressed(counted(), coding)) {
-      yielded += piece.length;
-      if (yielded > TEXT_SIZES.most + RATIO_MAX * read)
-        throw new PresageError('ORIGIN_PROTOCOL', `the body expands more than ${RATIO_MAX} times`);
-      yield piece;
-    }
-  } catch (error) {
-    // Some origins label an empty body, as of a redirect.
-    if (read > 0 || (error as NodeJS.ErrnoException).code !== 'Z_BUF_ERROR')
-      throw coded(error, 'ORIGIN_PROTOCOL');
   }
 }

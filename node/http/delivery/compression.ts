@@ -1,4 +1,4 @@
-import type { EdgeRequest, ResolvedRequest } from '../admission/request.ts';
+import type { ResolvedRequest } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
@@ -6,8 +6,7 @@ import { bodiless } from '../messages/messages.ts';
 import type { Form } from '../semantics/codings.ts';
 import { CODINGS, codedFields, isCompressible } from '../semantics/codings.ts';
 import { codingOf } from '../semantics/fields.ts';
-import { isOffered } from '../semantics/offered-codings.ts';
-import { COMMON_ENCODINGS, preferredCoding, varyNames } from '../semantics/vary.ts';
+import { preferredCoding, varyNames } from '../semantics/vary.ts';
 import type { Encodings } from './encodings.ts';
 
 /**
@@ -17,8 +16,6 @@ import type { Encodings } from './encodings.ts';
 export function formOf(requested: ResolvedRequest, response: StoredResponse | Reply): Form | undefined {
   const { request, resolved } = requested;
   const { settings } = resolved.effectiveRules;
-  const own = 'replica' in response ? response.coding : codingOf(response.fields);
-  if (own !== 'identity' && mustDecode(request, own, response)) return 'identity';
   if (!settings.compress) return undefined;
   const names = 'replica' in response ? sharedNamesOf(response) : arrivingNamesOf(response);
   if (!names) return undefined;
@@ -26,17 +23,9 @@ export function formOf(requested: ResolvedRequest, response: StoredResponse | Re
   // Cookies that a rule names select a response for many clients, such as a language.
   const isSelectedBy = (name: string) => names.includes(name) && lines(name).length > 0;
   const isPersonal = isSelectedBy('authorization') || (!settings.key?.cookies && isSelectedBy('cookie'));
+  const own = 'replica' in response ? response.coding : codingOf(response.fields);
   if (own !== 'identity') return !isPersonal && coding === 'br' ? coding : undefined;
   return isPersonal ? 'identity' : coding;
-}
-
-/** Whether a response has a coding only because another request has offered it; see `semantics/offered-codings.ts`. */
-function mustDecode(request: EdgeRequest, coding: string, response: StoredResponse | Reply): boolean {
-  if (!request.takesDecoded) return false;
-  if ('replica' in response) return isOffered(coding, response.offer);
-  const { source, body } = response;
-  if (source.stored) return isOffered(coding, source.stored.offer);
-  return isOffered(coding, COMMON_ENCODINGS) && !body.isPassed && !source.isForOnePerson;
 }
 
 /** Returns the names in Vary, if the response can get smaller and is for all clients that match them. */
@@ -61,12 +50,8 @@ export function inClientForm(reply: Reply, requested: ResolvedRequest, encodings
   const { status, fields, source } = reply;
   const own = codingOf(fields) as Form;
   if (bodiless(status)) return own === 'identity' ? reply : { ...reply, fields: codedFields(fields, form) };
-  const { request } = requested;
-  const keepOffer = () => {
-    request.keepsOffer = true;
-  };
-  const original = { body: reply.body, coding: own, stored: source.stored, keepOffer };
-  const body = form === own ? undefined : encodings.bodyOf(original, form);
+  const original = { body: reply.body, coding: own, stored: source.stored };
+  const body = form === own || form === 'identity' ? undefined : encodings.bodyOf(original, form);
   return { ...reply, fields: codedFields(fields, body ? form : own), body: body ?? reply.body };
 }
 

@@ -1,15 +1,16 @@
 import { LRUCache } from 'lru-cache';
-import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import { declareLimit, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import type { Memory } from '../../platform/memory.ts';
 import { type BodySource, bodyInMemory } from '../cache/reply.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
+import { decompressed } from '../formats/text.ts';
 import type { Coding, Form } from '../semantics/codings.ts';
 import { TEXT_SIZES } from '../semantics/codings.ts';
 import { codingOf } from '../semantics/fields.ts';
-import { decodedPieces, ENCODERS, encodedPieces } from './coders.ts';
+import { ENCODERS, encodedPieces } from './coders.ts';
 import type { SharedForms } from './shared-forms.ts';
 
 /** Memory of the compressed bodies: a share of `memory.total`, up to a maximum. */
@@ -33,8 +34,6 @@ export interface Original {
   readonly body: BodySource;
   readonly coding: string;
   readonly stored: StoredResponse | undefined;
-  /** Called if the client cannot get the body decoded, so that its next attempt asks for the origin's bytes. */
-  keepOffer?(): void;
 }
 
 const keyOf = ({ content, headers }: Replica, form: Form): string =>
@@ -99,31 +98,25 @@ export class Encodings {
     return shared;
   }
 
-  /**
-   * Returns a body in another form, or `undefined` if the original is the better one to send now. Decoding is never
-   * declined, because its client has no use for the original.
-   */
-  bodyOf(original: Original, form: Form): BodySource | undefined {
+  /** Returns a body in another form, or `undefined` if the original is the better one to send now. */
+  bodyOf(original: Original, form: Coding): BodySource | undefined {
     const { body, coding, stored } = original;
     const kept = stored && this.get(stored.replica, form);
-    if (kept?.length) return bodyInMemory(kept);
-    if (kept && form !== 'identity') return undefined;
-    if (kept) stored.isTransformable = false;
-    const through = (pieces: () => AsyncIterable<Uint8Array>): BodySource => ({
-      size: undefined,
-      isPassed: body.isPassed === true,
-      read: () => {
-        this.prepare(original, form);
-        return pieces();
-      },
-      trailers: () => body.trailers?.() ?? [],
-    });
-    if (form === 'identity') return through(() => decoded(original));
+    if (kept) return kept.length > 0 ? bodyInMemory(kept) : undefined;
     if (coding !== 'identity' || this.#lacksMemory) return void this.prepare(original, form);
     const isStreamed =
       this.#streams < STREAMS_MAX &&
       (!stored || this.#waitingBytes + stored.replica.size > AWAITED_BYTES_MAX);
-    if (isStreamed) return through(() => this.#stream(body, form));
+    if (isStreamed)
+      return {
+        size: undefined,
+        isPassed: body.isPassed === true,
+        read: () => {
+          this.prepare(original, form);
+          return this.#stream(body, form);
+        },
+        trailers: () => body.trailers?.() ?? [],
+      };
     if (!stored) return void this.#limits.streams.reject();
     const key = keyOf(stored.replica, form);
     if (!this.#making.has(key) && this.#waitingBytes >= WAITING_BYTES_MAX)
@@ -138,7 +131,7 @@ export class Encodings {
   }
 
   /** Starts to make a form of a stored body for later clients, unless that would exceed a limit. */
-  prepare(original: Original, form: Form): void {
+  prepare(original: Original, form: Coding): void {
     const replica = original.stored?.replica;
     if (!replica || this.#lacksMemory || this.#making.has(keyOf(replica, form)) || this.get(replica, form))
       return;
@@ -150,16 +143,14 @@ export class Encodings {
     return (this.#deps.memory?.spareBytes ?? 1) <= 0;
   }
 
-  #make(original: Original, form: Form, key: string): Promise<Uint8Array> {
+  #make(original: Original, form: Coding, key: string): Promise<Uint8Array> {
     const { size = 0 } = original.body;
     const run = async () => {
       const body = await wholeForm(original, form);
-      if (body === USELESS && original.stored) original.stored.isTransformable = false;
-      const kept = form === 'identity' || body.length < size ? body : USELESS;
+      const kept = body.length < size ? body : USELESS;
       this.#kept.set(key, kept);
       this.shared?.add(key, kept);
-      if (form !== 'identity')
-        this.#deps.metrics.count('edge_compressed_total', { coding: form, body: 'stored' });
+      this.#deps.metrics.count('edge_compressed_total', { coding: form, body: 'stored' });
       return body;
     };
     const worker = this.#jobs++ % WORKERS;
@@ -188,43 +179,23 @@ export class Encodings {
   }
 }
 
-/**
- * Yields a body without its coding. It is tried first, because browsers forgive more than zlib, such
- * as bytes after the end. If it is no text of a suitable size, this throws `CONTENT_UNCACHEABLE` before the first byte.
- */
-async function* decoded({ body, coding, keepOffer }: Original): AsyncGenerator<Uint8Array> {
-  const pieces = () => decodedPieces(bytesOf(body.read()), coding);
-  try {
-    let size = 0;
-    for await (const { length } of pieces()) {
-      size += length;
-      if (size > TEXT_SIZES.most) throw new PresageError('ORIGIN_PROTOCOL');
-    }
-  } catch (error) {
-    if (codeOf(error) !== 'ORIGIN_PROTOCOL') throw error;
-    keepOffer?.();
-    throw new PresageError('CONTENT_UNCACHEABLE', 'the response cannot be decoded');
-  }
-  yield* pieces();
-}
-
 /** Returns a stored body in another form. Throws the error of the body. */
-async function wholeForm({ body, coding }: Original, form: Form): Promise<Uint8Array> {
+async function wholeForm({ body, coding }: Original, form: Coding): Promise<Uint8Array> {
   const pieces: Uint8Array[] = [];
   let size = 0;
   try {
-    for await (const piece of decodedPieces(bytesOf(body.read()), coding)) {
+    for await (const piece of decompressed(bytesOf(body.read()), coding)) {
       size += piece.length;
       if (size > TEXT_SIZES.most) return USELESS;
       pieces.push(Buffer.from(piece));
     }
   } catch (error) {
-    if (coding !== 'identity' && codeOf(error) === 'ORIGIN_PROTOCOL') return USELESS;
+    // Browsers forgive more than zlib, such as bytes after the end.
+    if (coding !== 'identity' && !(error instanceof PresageError)) return USELESS;
     throw error;
   }
-  if (form !== 'identity')
-    for await (const piece of encodedPieces(ENCODERS[form].stored(size), [Buffer.concat(pieces.splice(0))]))
-      pieces.push(piece);
+  for await (const piece of encodedPieces(ENCODERS[form].stored(size), [Buffer.concat(pieces.splice(0))]))
+    pieces.push(piece);
   // A part of Node's pool would keep the whole pool in memory.
   return new Uint8Array(Buffer.concat(pieces));
 }

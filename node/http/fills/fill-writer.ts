@@ -203,10 +203,9 @@ export class FillWriter {
           signature: undefined,
         },
       });
-      // Index its No-Vary-Search rule now, so that equivalent URLs hit immediately.
-      const parsed = stored && this.#context.stored(stored, resolved.site);
       // The main thread must see the first use of a proactive replica.
-      if (parsed && source === 'client' && !fill.invalidated) this.#context.threads?.stored(parsed);
+      if (stored && source === 'client' && !fill.invalidated)
+        this.#context.threads?.stored(this.#context.stored(stored, resolved.site));
       await this.#limitVariants(resolved.key16);
       return fill.invalidated ? undefined : stored;
     } catch (error) {

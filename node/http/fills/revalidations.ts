@@ -2,11 +2,8 @@ import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { Fields } from '../semantics/fields.ts';
-import { isOffered } from '../semantics/offered-codings.ts';
 import { isRemoved } from '../semantics/removals.ts';
 import { hasValidator, revalidationFields } from '../semantics/validators.ts';
-import { FACTS } from '../semantics/variants.ts';
-import type { RequestLines } from '../semantics/vary.ts';
 import { type UrlRecords, VARIANTS_MAX } from './url-records.ts';
 
 /** Time for which 304 responses without a validator keep a stored response alive, demand ms. */
@@ -24,9 +21,7 @@ export class Revalidations {
   }
 
   /** `now` is demand ms. */
-  conditionsFor(stored: StoredResponse, lines: RequestLines, now: number): Fields {
-    // A 304 may forbid storing, and would leave this client with a coding that it does not accept.
-    if (isOffered(stored.coding, stored.offer) && lines(FACTS.takesDecoded).length > 0) return [];
+  conditionsFor(stored: StoredResponse, now: number): Fields {
     const fields = revalidationFields(stored.headers);
     const { key16, content } = stored.replica;
     const isDue = now - (this.#records.get(key16).unprovenSince?.get(content) ?? now) >= UNPROVEN_MS;

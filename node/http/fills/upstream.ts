@@ -274,8 +274,7 @@ export class Upstream {
   #fetch(request: FillRequest, stored: StoredResponse | undefined, fill: Fill): Promise<Fetched> {
     const slice = sliceOf(request.resolved.key);
     const { deps } = this.#context;
-    const conditions =
-      stored && !slice ? this.#revalidations.conditionsFor(stored, request.lines, deps.demand.now()) : [];
+    const conditions = stored && !slice ? this.#revalidations.conditionsFor(stored, deps.demand.now()) : [];
     // A revalidation costs the origin no body, and a 304 from a parent would leave no trace in the provenance.
     // But a slice whose pull has failed streams from the parent, which may only be busy.
     const route = conditions.length > 0 || request.purpose === 'refresh' ? undefined : fill.route;

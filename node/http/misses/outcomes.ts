@@ -24,7 +24,6 @@ import { discard } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { passedReply } from '../proxy/pass.ts';
 import { forwardRead, passRange } from '../proxy/reads.ts';
-import { isTransformable } from '../semantics/codings.ts';
 import { codingOf } from '../semantics/fields.ts';
 import type { CodedResponse } from '../semantics/offered-codings.ts';
 import { offerOf, widenedFor } from '../semantics/offered-codings.ts';
@@ -421,13 +420,10 @@ export class Outcomes {
   }
 }
 
-const codedResponseOf = ({ status, variant, headers, length, file }: Streaming): CodedResponse => ({
+const codedResponseOf = ({ status, variant, headers }: Streaming): CodedResponse => ({
   status,
   offer: offerOf(variant),
   coding: codingOf(headers),
-  get isTransformable() {
-    return !file && isTransformable(headers, length);
-  },
 });
 
 /** Returns how the comparison with a marker has ended, if the origin's response allowed one. */

@@ -88,8 +88,7 @@ export class PassSender {
       stored && !stored.file && isOwnResponse(sent, stored) && isRevalidable(this.#context, stored)
         ? stored
         : undefined;
-    const validators =
-      own && !request.range ? fills.revalidations.conditionsFor(own, sent.lines, deps.demand.now()) : [];
+    const validators = own && !request.range ? fills.revalidations.conditionsFor(own, deps.demand.now()) : [];
     const isNarrowed =
       validators.length === 0 &&
       !miss.isBackground &&

@@ -19,11 +19,7 @@ const MULTI_STATUS = 207;
 type Effect = Omit<Change, 'site' | 'key' | 'key16' | 'views' | 'namesHash'>;
 
 /** Returns the resource that a reference names, if it is on the same host as `base`. */
-export function resourceAt(
-  resolver: Resolver,
-  reference: string | undefined,
-  base: Resolved,
-): Resolved | undefined {
+function resourceAt(resolver: Resolver, reference: string | undefined, base: Resolved): Resolved | undefined {
   if (reference === undefined) return undefined;
   try {
     const url = new URL(reference, `http://${base.host}${base.path}`);

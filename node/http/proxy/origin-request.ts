@@ -20,18 +20,11 @@ export function forwarded(
 ): Fields {
   const { isVerbatim } = request;
   const fields: [string, string][] = [];
-  let cookies: string | undefined;
   for (const field of endToEnd(request.raw)) {
     const name = field[0];
-    if (name === 'cookie') {
-      // HTTP/2 may split Cookie into several lines (RFC 9113 §8.2.3).
-      cookies = cookies === undefined ? field[1] : `${cookies}; ${field[1]}`;
-      continue;
-    }
     if (isDropped(name, isVerbatim) || (whole && NARROWING.has(name))) continue;
     if (name !== 'accept-encoding' || !whole || isVerbatim) fields.push(field);
   }
-  if (cookies !== undefined) fields.push(['cookie', cookies]);
   const accepted = whole && !isVerbatim ? request.lines('accept-encoding') : [];
   if (accepted.length > 0) fields.push(['accept-encoding', canonicalEncodings(accepted) || 'identity']);
   if (request.via !== undefined) fields.push(['via', request.via]);

@@ -37,6 +37,19 @@ export function cacheControlOf(headers: Fields): CacheControl {
   return { directives: new Directives([...targeted, ...prohibitions]), targeted: true };
 }
 
+/**
+ * Whether Cache-Control itself gives shared caches a lifetime, and says that the response is for all. A targeted field
+ * cannot say that of the response to a token, because a web server may add it to all responses.
+ */
+export function isDeclaredPublic(headers: Fields): boolean {
+  const directives = directivesIn(linesOf(headers, 'cache-control').join(', '));
+  const seconds =
+    directives.seconds('s-maxage') ?? (directives.has('public') && directives.seconds('max-age'));
+  const isProhibited =
+    directives.has('no-store') || directives.unqualified('no-cache') || directives.unqualified('private');
+  return typeof seconds === 'number' && seconds > 0 && !isProhibited;
+}
+
 /** Returns what an application forbids any CDN or proxy to do. It was written for the one that Presage has replaced. */
 function prohibitionsIn(headers: Fields): string[] {
   const found: string[] = [];

@@ -1,7 +1,7 @@
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import { isFailure, isServerError } from '../../../protocol/core/origin-statuses.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
-import { cacheControlOf } from './cache-control.ts';
+import { cacheControlOf, isDeclaredPublic } from './cache-control.ts';
 import { Directives } from './directives.ts';
 import { type Fields, firstOf } from './fields.ts';
 import {
@@ -156,7 +156,7 @@ export function cachePolicyOf(response: ResponseHead, given: PolicySettings, now
     limits: limits.whileRevalidate > spareSeconds ? { ...limits, whileRevalidate: spareSeconds } : limits,
     names: names === '*' ? [] : names,
     omit: rule.sharesCookies && !ignoresCookie ? named : [...named, 'set-cookie'],
-    allowsAuthorization: isPublic,
+    allowsAuthorization: isPublic && hasLifetime && isDeclaredPublic(headers),
     refusal,
   };
 }

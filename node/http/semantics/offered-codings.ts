@@ -1,7 +1,6 @@
 import { hasFileTrait, namesFile } from '../../../protocol/sites/file-types.ts';
 import { isCompressible } from './codings.ts';
 import { type Fields, firstOf, linesOf } from './fields.ts';
-import { FACTS } from './variants.ts';
 import type { RequestLines } from './vary.ts';
 import { canonicalEncodings } from './vary.ts';
 
@@ -9,11 +8,9 @@ import { canonicalEncodings } from './vary.ts';
 // cannot be fetched again if an encoder has spoiled it, or holds back the events of a stream.
 //
 // A browser misses /index.html, and its fill stores the gzip that comes back. A client that accepts only gzip gets those
-// bytes too. For curl, they are decoded (`delivery/compression.ts`).
+// bytes too. curl fetches its own variant, because it may need the origin's length and strong validator.
 //
 // - A response serves a narrower offer than its own, but never a wider one, for which the origin may have a smaller body.
-// - Only pages and their parts are decoded. Downloads, ranges and calls of an API need the origin's bytes, length and
-//   strong validator, so their requests keep their own offer (`EdgeRequest.takesDecoded`).
 // - nginx states no Vary by default, so after one request by curl, all browsers would get the page uncompressed. Such a
 //   response therefore gets a Vary, and the first browser fetches its own (`lacksOffer`).
 
@@ -48,8 +45,6 @@ export interface CodedResponse {
   /** See `offerOf`. */
   readonly offer: string | undefined;
   readonly coding: string;
-  /** See `isTransformable`. */
-  readonly isTransformable: boolean;
 }
 
 /** Returns a request with the offer of a response, if its client can take that response. Otherwise returns `lines`. */
@@ -61,8 +56,5 @@ export function widenedFor(response: CodedResponse, lines: RequestLines): Reques
   if (!offer.includes(own)) return lines;
   // A redirect may lead to a compressed file.
   if (status >= 300 && status < 400) return lines;
-  const isDecoded = () => own === '' && response.isTransformable && lines(FACTS.takesDecoded).length > 0;
-  return coding === own || coding === 'identity' || isDecoded() ? withOffer(lines, offer) : lines;
+  return coding === own || coding === 'identity' ? withOffer(lines, offer) : lines;
 }
-
-export const isOffered = (coding: string, offer = ''): boolean => offer.split(', ').includes(coding);

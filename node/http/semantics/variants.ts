@@ -27,12 +27,10 @@ import { hasUnkeyedCoding, type RequestLines, SCHEME_FIELD, variantOf, varyNames
  * - `crossOrigin`: the value of Origin, unless it is that of the requested URL
  * - `presetCookies`: the cookies that a preset removes, unless they are known to be for analytics
  * - `token`: the value of Authorization, unless the origin authorizes each reader
- * - `takesDecoded`: not empty if the client may get a compressed response decoded
  * - `secret`: the key for hashes of personal values
  */
 export const FACTS = {
   token: ':token',
-  takesDecoded: ':takes-decoded',
   secret: ':secret',
   unknown: ':unknown',
   spelling: ':spelling',

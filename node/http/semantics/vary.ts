@@ -90,13 +90,6 @@ export function preferredCoding<Coding extends string>(
   return best && weightOf(best) > 0 && weightOf(best) >= weightOf('identity') ? best : undefined;
 }
 
-/** Returns the language with the highest weight, in lower case; `undefined` for a tie or a wildcard. */
-export function preferredLanguage(lines: readonly string[]): string | undefined {
-  const [first, second] = (fewMembersOf(lines) ?? []).map(weighted).sort((a, b) => b.weight - a.weight);
-  const clear = first && first.weight > 0 && first.weight > (second?.weight ?? 0) && first.value !== '*';
-  return clear ? first.value : undefined;
-}
-
 /**
  * Whether a response uses a content coding that is missing from the variant key of a request. Other clients with the
  * same key might not accept that coding.

@@ -8,7 +8,6 @@ import type { Resolver } from '../admission/resolver.ts';
 import type { HitContext } from '../cache/context.ts';
 import type { Picker } from '../checks/picker.ts';
 import { type ClientChannel, Handover, sendPrepared } from '../delivery/delivery.ts';
-import type { Encodings } from '../delivery/encodings.ts';
 import { overflowingBytes } from '../delivery/overflow.ts';
 import type { OpenExchange } from '../exchanges.ts';
 import { hasBody } from '../messages/messages.ts';
@@ -34,7 +33,6 @@ export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'excha
   readonly passed: PassedUrls;
   readonly hits: StoredHits | undefined;
   readonly passes: Passes | undefined;
-  readonly encodings: Encodings;
   readonly picker: Picker;
   readonly relay: Relay;
   readonly log: RequestLog;
@@ -96,7 +94,7 @@ function choose(
 }
 
 async function serveHit(
-  { context, resolver, encodings, picker, delivery, relay, log }: ThreadParts,
+  { context, resolver, picker, delivery, relay, log }: ThreadParts,
   hits: StoredHits,
   exchange: OpenExchange,
 ): Promise<void> {
@@ -105,13 +103,6 @@ async function serveHit(
   const stored = reply?.source.stored;
   if (response.destroyed) return;
   if (!stored || !resolver.isCurrent(resolved) || picker.takes(exchange, stored, startedAt))
-    return relay.forward(message, response);
-  // The main thread learns here that a text is too large to decode, and then fetches it as it is.
-  if (
-    stored.coding !== 'identity' &&
-    exchange.request.takesDecoded &&
-    encodings.get(stored.replica, 'identity')?.length === 0
-  )
     return relay.forward(message, response);
   // Only the main thread knows which PoP has room.
   if (overflowingBytes(context, exchange, reply) > 0) return relay.forward(message, response);

@@ -17,7 +17,6 @@ import { Admission } from '../admission/admission.ts';
 import { Clients } from '../admission/client.ts';
 import { Resolver } from '../admission/resolver.ts';
 import type { HitContext } from '../cache/context.ts';
-import { EquivalentUrls } from '../cache/equivalent-urls.ts';
 import { StoredResponse } from '../cache/stored-response.ts';
 import { Offers, Picker } from '../checks/picker.ts';
 import { Delivery } from '../delivery/delivery.ts';
@@ -170,7 +169,6 @@ export class HttpWorker {
         { clock, clients, resolver, rates: exchanges.quotas.rates, whyNotReady: () => undefined },
       ),
       memory: new MemoryHits(context, new CopyLookup(context), encoded, requests.add, picker),
-      encodings,
       picker,
       exchanges,
       passed: new PassedUrls(data.passed, changes),
@@ -293,7 +291,6 @@ function hitContext(
     via,
     pop,
     uplink: new Uplink(uplink.memory, clockOffsetMs(clock.monotonic()) - uplink.offsetMs),
-    equivalentUrls: new EquivalentUrls(),
     stored(replica, site = {}) {
       const kept = replica as Kept;
       if (kept.parsed?.site !== site) kept.parsed = new StoredResponse(replica, options.heuristic, site);

@@ -12,17 +12,12 @@ import { endToEnd, type Fields, trailingFields } from '../../../node/http/semant
 import { initialAge } from '../../../node/http/semantics/freshness.ts';
 import { parseRanges } from '../../../node/http/semantics/ranges.ts';
 import {
-  type SearchVariance,
-  searchVariance,
-  significantQuery,
-} from '../../../node/http/semantics/search-variance.ts';
-import {
   evaluate,
   freshenedFields,
   ifRangeMatches,
   parseTags,
 } from '../../../node/http/semantics/validators.ts';
-import { preferredLanguage, variantOf, varyNames } from '../../../node/http/semantics/vary.ts';
+import { variantOf, varyNames } from '../../../node/http/semantics/vary.ts';
 import { areStorable } from '../../../protocol/core/wire/http-metadata.ts';
 import { canonicalHost, canonicalTarget } from '../../../protocol/sites/key.ts';
 import { checkSignature, signatureClaim, signatureQuery } from '../../../protocol/sites/signed-url.ts';
@@ -82,8 +77,6 @@ const lowered = (raw: readonly string[]): Fields => endToEnd(raw);
 const keys = [{ id: 'k1', secret: new Uint8Array(32).fill(4) }];
 const rule = { dropParameters: ['utm_*', 'sid'], sortParameters: true, ignoreQuery: false };
 
-const IGNORES_A: SearchVariance = { names: new Set(['a']), allBut: false, ordered: true, id: '' };
-
 /** Runs every parser that the edge applies to a request head, and lets a PoP serve the request. */
 async function requestRead(input: Uint8Array): Promise<string> {
   const [start = '', ...rest] = textOf(input).split('\n');
@@ -109,7 +102,6 @@ async function requestRead(input: Uint8Array): Promise<string> {
     mustHold(from < end && end <= 1_000 && from > last, 'ranges overlap or exceed the body');
     last = end;
   }
-  preferredLanguage(request.lines('accept-language'));
   variantOf(['accept-encoding', 'accept-language', 'cookie'], request.lines);
   const claim = signatureClaim(request.target);
   if (typeof claim === 'object') checkSignature(claim, keys, host, target.path, NOW / 1000);
@@ -132,7 +124,6 @@ async function responseRead(input: Uint8Array): Promise<string> {
     mustHold(policy.lifetimeMs >= 0 && Number.isFinite(policy.lifetimeMs), 'invalid freshness lifetime');
   mustHold(initialAge(headers, NOW - 5, NOW) >= 0, 'a negative age');
   varyNames(headers);
-  searchVariance(headers);
   trailingFields(Object.fromEntries(headers));
   const update = freshenedFields(headers, [['etag', '"b"']]);
   mustHold(update.length <= headers.length + 1, 'freshening added too many headers');
@@ -143,15 +134,6 @@ async function responseRead(input: Uint8Array): Promise<string> {
 function structured(input: Uint8Array): unknown {
   const value = textOf(input);
   cacheControlOf([['cdn-cache-control', value]]);
-  const variance = searchVariance([['no-vary-search', value]]) ?? IGNORES_A;
-  const counted = significantQuery(value, variance);
-  if (variance.names.size > 0 && !variance.allBut)
-    for (const name of variance.names)
-      mustHold(
-        significantQuery(`${value}&${encodeURIComponent(name.toWellFormed())}=1`, variance) === counted ||
-          name === '',
-        'an ignored parameter changes the key',
-      );
   parseTags(value);
   parseDate(value, NOW);
   for (const parse of [parseDictionary, parseList, parseItem]) {

@@ -265,28 +265,6 @@ describe('Vary', () => {
   });
 });
 
-describe('Language negotiation', () => {
-  it('serves a stored variant in the preferred language of the client', async () => {
-    await begin((message, response) => {
-      const language = String(message.headers['accept-language']).startsWith('de') ? 'de' : 'en';
-      const headers = {
-        'cache-control': 'max-age=60',
-        vary: 'Accept-Language',
-        'content-language': language,
-      };
-      response.writeHead(200, headers).end(language);
-    });
-    const text = async (language: string) => (await get('/a', { 'accept-language': language })).text();
-    expect(await text('de')).toBe('de');
-    await stored('/a');
-    expect(await text('fr;q=0.5, DE')).toBe('de');
-    expect(origin.seen).toHaveLength(1);
-    expect(await text('en, de;q=0.9')).toBe('en');
-    expect(await text('de;q=0.9, fr;q=0.9')).toBe('de');
-    expect(origin.seen).toHaveLength(3);
-  });
-});
-
 describe('Variant limits', () => {
   it('limits the number of variants and the length of their keys', async () => {
     await begin((message, response) => {

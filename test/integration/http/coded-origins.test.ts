@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { brotliCompressSync, brotliDecompressSync, constants, gunzipSync, gzipSync } from 'node:zlib';
+import { brotliDecompressSync, gunzipSync, gzipSync } from 'node:zlib';
 import { request } from 'undici';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
@@ -66,19 +66,25 @@ async function start(
 }
 
 describe('An origin that compresses', () => {
-  it.each([0, 1])('sends a page once for all codings, with %i threads', async (threads) => {
-    const { get, offers } = await start({}, { threads });
-    const plain = { coding: undefined, isWhole: true, etag: 'W/"a"' };
-    expect(await get(BROWSER)).toMatchObject({ coding: 'gzip' });
-    for (let round = 0; round < 4; round++) {
-      for (const accepted of ['identity', '*', 'gzip;q=0', 'zstd', 'deflate'])
-        expect(await get({ 'accept-encoding': accepted })).toMatchObject(plain);
-      for (const accepted of ['gzip', 'br, gzip'])
-        expect(await get({ 'accept-encoding': accepted })).toMatchObject({ coding: 'gzip', isWhole: true });
-    }
-    expect(await get({ 'if-none-match': 'W/"a"' })).toMatchObject({ status: 304 });
-    expect(offers()).toEqual(['br, gzip']);
-  });
+  it.each([0, 1])(
+    'sends a client without codings its own bytes and strong validator, with %i threads',
+    async (threads) => {
+      const { get, offers } = await start({}, { threads, ...COMPRESS });
+      const plain = { coding: undefined, isWhole: true, etag: '"a"' };
+      expect(await get(BROWSER)).toMatchObject({ coding: 'gzip' });
+      for (let round = 0; round < 4; round++) {
+        for (const accepted of ['identity', '*', 'gzip;q=0', 'deflate'])
+          expect(await get({ 'accept-encoding': accepted })).toMatchObject(plain);
+        for (const accepted of ['gzip', 'br, gzip'])
+          expect(await get({ 'accept-encoding': accepted })).toMatchObject({
+            coding: expect.any(String),
+            isWhole: true,
+          });
+      }
+      expect(await get({ 'if-none-match': 'W/"a"' })).toMatchObject({ status: 304 });
+      expect(offers()).toEqual(['br, gzip', 'identity']);
+    },
+  );
 
   it('revalidates the compressed page only for a client that accepts it', async () => {
     const { get, under, origin } = await start();
@@ -109,21 +115,6 @@ describe('An origin that compresses', () => {
       coding: 'gzip',
       isWhole: true,
     });
-  });
-
-  it.each<[string, Record<string, string>, string, object]>([
-    ['a download', {}, '/table.csv', {}],
-    ['a call of an API', { accept: 'application/json' }, '/a.html', {}],
-    ['a request with a session', { cookie: 'session=1' }, '/a.html', {}],
-    ['a request with no-transform', { 'cache-control': 'no-transform' }, '/a.html', {}],
-    ['a response with no-transform', {}, '/a.html', { 'cache-control': 'max-age=100, no-transform' }],
-    ['a response with a digest', {}, '/a.html', { 'repr-digest': 'sha-256=:AAAA:' }],
-    ['a response that is no text', {}, '/a.html', { 'content-type': 'application/x-tar' }],
-  ])('sends its own bytes and strong validator for %s', async (_, headers, path, fields) => {
-    const { get } = await start({ fields });
-    if (!headers.cookie) await get(BROWSER, path);
-    for (let round = 0; round < 2; round++)
-      expect(await get(headers, path)).toMatchObject({ coding: undefined, isWhole: true, etag: '"a"' });
   });
 
   it('is asked for a private page as its client asks', async () => {
@@ -171,28 +162,18 @@ describe('An origin that compresses', () => {
     },
   );
 
-  it('sends a text of over 8 MiB as it is', async () => {
-    const { get } = await start({ body: Buffer.alloc(9 << 20, PAGE) });
-    await get(BROWSER);
-    expect(await get()).toMatchObject({ coding: undefined, isWhole: true, etag: '"a"' });
-    expect(await get(BROWSER)).toMatchObject({ coding: 'gzip', isWhole: true });
-  });
-
   it.each([
-    [
-      'expands without bounds',
-      'br',
-      () => brotliCompressSync(Buffer.alloc(32 << 20), { params: { [constants.BROTLI_PARAM_QUALITY]: 4 } }),
-    ],
+    ['expands beyond 8 MiB', 'gzip', () => gzipSync(Buffer.alloc(9 << 20))],
     ['is cut', 'gzip', () => gzipSync(PAGE).subarray(0, -100)],
     ['goes on after its end', 'gzip', () => Buffer.concat([gzipSync(PAGE), Buffer.from('<!-- 0.1 s -->')])],
-  ])('is asked for its own bytes if the compressed body %s', async (_, coding, make) => {
+  ])('keeps its coding under `compress` if the body %s', async (_, coding, make) => {
     const coded = make();
-    const { get, under } = await start({ coding, coded });
-    await (await request(`${under.url}/index.html`, { headers: BROWSER })).body.dump();
-    for (let round = 0; round < 2; round++) expect(await get()).toMatchObject({ isWhole: true, etag: '"a"' });
-    const own = await start({ coding, coded, fields: { 'cache-control': 'private' } });
-    expect(await own.get()).toMatchObject({ coding: undefined, isWhole: true });
+    const { under } = await start({ coding, coded }, COMPRESS);
+    const read = async () =>
+      Buffer.from(await (await request(`${under.url}/a`, { headers: BROWSER })).body.bytes());
+    await read();
+    await expect.poll(() => under.metrics.counts.get('edge_compressed_total br stored')).toBe(1);
+    expect((await read()).equals(coded)).toBe(true);
   });
 
   it('gets Via only from a rule, or with a request that is passed on', async () => {

@@ -37,10 +37,6 @@ describe('Preconditions (RFC 9110 §13.2.2)', () => {
   it('applies to successful responses only', () => {
     expect(evaluate({ ifNoneMatch: '*', ifMatch: '"x"' }, 404, stored, NOW)).toBe('proceed');
   });
-  it('falls back to Date without Last-Modified', () => {
-    expect(evaluate({ ifModifiedSince: at(1) }, 200, [['date', at(0)]], NOW)).toBe('not-modified');
-    expect(evaluate({ ifModifiedSince: at(-1) }, 200, [['date', at(0)]], NOW)).toBe('proceed');
-  });
   it('parses entity tags that contain commas', () => {
     expect(parseTags('"a,b" , W/"c",d')).toEqual(['"a,b"', 'W/"c"', 'd']);
   });

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { preferredLanguage, variantOf } from '../../../node/http/semantics/vary.ts';
+import { variantOf } from '../../../node/http/semantics/vary.ts';
 import type { Key16, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
 import { Names } from '../../../protocol/sites/resources.ts';
 
@@ -16,7 +16,6 @@ describe('Cost of Vary', () => {
     ['has many members', `${'z;q=0.1, '.repeat(32)}a`],
   ])('does not sort a header that %s', (_, value) => {
     expect(variantOf(['accept-language'], () => [value])).toContain(value);
-    expect(preferredLanguage([value])).toBeUndefined();
   });
 });
 

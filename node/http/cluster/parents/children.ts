@@ -161,7 +161,6 @@ export class Children {
     const address = firstOf(headers, ADDRESS_FIELD) ?? '';
     const request = new EdgeRequest(head, false, this.#harmless, isAddress(address) ? address : '');
     request.resolved = resolved;
-    request.keepsOffer = true;
     if (!isBackground) request.shape(effectiveRules.settings, true);
     // A path that is no usual spelling of the key counts as unknown.
     const isPlain = mayLeavePop(resolved, headers) && request.lines(FACTS.unknown).length === 0;

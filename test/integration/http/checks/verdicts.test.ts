@@ -172,8 +172,8 @@ describe('A harmless rule, for visitors with cookies,', () => {
 });
 
 describe('A shadow', () => {
-  it('reaches no client, by its key or by an equivalent URL', async () => {
-    const page = { body: 'page', headers: { 'no-vary-search': 'params' } };
+  it('reaches no client', async () => {
+    const page = { body: 'page' };
     const { bodies, crowd } = await tried(LIFETIME, () => page, [
       ['/a?1'],
       ['/a?1#trial'],

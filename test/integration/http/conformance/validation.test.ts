@@ -152,7 +152,7 @@ describe.each(ROADS)('Through $name', (road) => {
       [{ 'if-none-match': '"b"' }, 200],
       [{ 'if-none-match': '"b"', 'if-modified-since': date(0) }, 200],
       [{ 'if-modified-since': date(-3_000) }, 304],
-      [{ 'if-modified-since': date(-2_000) }, 304],
+      [{ 'if-modified-since': date(-2_000) }, 200],
       [{ 'if-modified-since': date(-4_000) }, 200],
       [{ 'if-modified-since': 'yesterday' }, 200],
       [{ 'if-match': '"a"' }, 200],
@@ -172,11 +172,10 @@ describe.each(ROADS)('Through $name', (road) => {
         expect(received.fields).toMatchObject({ etag: '"a"', 'cache-control': 'max-age=100' });
     });
 
-    it('compares with Date if Last-Modified is missing', async () => {
+    it('does not compare with Date if Last-Modified is missing', async () => {
       const path = edge.path();
       await edge.first(path, { fields: { date: date(-50), 'cache-control': 'max-age=100' } });
-      expect((await edge.ask(path, { 'if-modified-since': date(-40) })).status).toBe(304);
-      expect((await edge.ask(path, { 'if-modified-since': date(-60) })).status).toBe(200);
+      expect((await edge.ask(path, { 'if-modified-since': date(-50) })).status).toBe(200);
     });
 
     it('evaluates conditions against the result of revalidation', async () => {
