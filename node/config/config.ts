@@ -154,8 +154,12 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
     );
   for (const path of joined ? DEFAULT_SITE_KEYS : []) values.set(path, specOf(path).default);
   const hasTables = !joined && Object.keys(tables).length > 0;
+  const nested = nest(values);
   const config = {
-    ...nest(values),
+    ...nested,
+    http: isDefault({ entries }, 'http.staleIfError')
+      ? nested.http
+      : { ...nested.http, setsStaleIfError: true },
     tables: hasTables ? { file, values: tables } : { file: undefined, values: {} },
   };
   const wrong = contradictions(config);

@@ -1,4 +1,5 @@
 import { hostname } from 'node:os';
+import { STALE_IF_ERROR_HOURS } from '../../protocol/sites/outages.ts';
 import { KINDS, type Kind } from './kinds.ts';
 
 /** Definition of a configuration key. Its flag, variable, help and documentation are generated from it. */
@@ -123,8 +124,8 @@ export const KEYS = {
   ),
   'http.staleIfError': key(
     KINDS.duration,
-    '24h',
-    'How long a stale response may be served while the origin fails, unless it or its site has a limit, or it forbids that. It excludes URLs that look like signed links, and most with a query. SIGHUP reloads it.',
+    `${STALE_IF_ERROR_HOURS}h`,
+    'How long a stale response may be served while the origin fails, unless it or its site has a limit, or it forbids that. Unless you set it, it covers only paths for which a rule or preset has a lifetime, and no 429. It always excludes responses for one person, URLs that look like signed links, and most with a query. SIGHUP reloads it.',
   ),
   'http.clientAddress': key(
     KINDS.clientAddress,
@@ -158,7 +159,7 @@ export const KEYS = {
   'http.originTimeout': key(
     KINDS.duration,
     '15s',
-    'Maximum time until the origin starts its response, if no client waits or a stale response may be served.',
+    'Maximum time until the origin starts its response, if no client waits. A client that may get a stale response waits this long too, while the fetch goes on.',
   ),
   'http.passTimeout': key(
     KINDS.duration,
@@ -517,7 +518,11 @@ type Section<Prefix extends string> = {
  * The effective configuration, nested as in the file: sizes in bytes, rates in bytes per second, durations in ms,
  * paths absolute, lists read-only. A key that is not set is `undefined`.
  */
-export type Config = Section<''> & { readonly tables: CharterTables };
+export type Config = Section<''> & {
+  readonly tables: CharterTables;
+  /** A value that the operator has set reaches further than the default. */
+  readonly http: { readonly setsStaleIfError?: boolean };
+};
 
 /** Names of the tables of a charter that a standalone PoP accepts in its own file. */
 export const CHARTER_TABLES: readonly string[] = ['sites', 'acme'];

@@ -70,7 +70,9 @@ export async function openHttp(
     const tls = httpListeners(config.http).some(({ secure }) => secure) ? await readTls(config) : undefined;
     const bound = await listen(config, tls);
     active = config;
-    edge.core.context.stalePolicy.defaultSeconds = config.http.staleIfError / 1000;
+    edge.core.context.stalePolicy.chosenSeconds = config.http.setsStaleIfError
+      ? config.http.staleIfError / 1000
+      : undefined;
     files = tls;
     edge.servesOn(bound);
     await sampleCertificates(metrics, parts, tls, holdings);

@@ -2,6 +2,7 @@ import type { Site } from '../../protocol/cluster/charter/charter.ts';
 import type { SiteId } from '../../protocol/core/ids.ts';
 import { type Problem, problem } from '../../protocol/core/problems.ts';
 import { mainOriginsOf } from '../../protocol/sites/origins.ts';
+import { OUTAGE_ADVICE } from '../../protocol/sites/outages.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { FinishedRequest, RequestRecorder } from '../http/cache/observation.ts';
 import type { Failing, OriginHealth } from '../http/origins/health.ts';
@@ -35,7 +36,7 @@ export const hiddenOutages = (
       problem(
         'ORIGIN_DOWN',
         `the origin of ${site} fails with ${reason}, so clients get expired responses`,
-        'Check the origin, and do not purge the site meanwhile.',
+        `Check the origin, and do not purge the site meanwhile. ${OUTAGE_ADVICE}`,
         site,
       ),
     );

@@ -93,15 +93,20 @@ export function handle(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmi
 
 /** Finds the reply, without writing to the client. */
 async function choose(parts: Parts, exchange: OpenExchange): Promise<Reply> {
-  const { proxy, authorizer, hints, misses, checks } = parts;
+  const { proxy, authorizer, hints } = parts;
   const { request, resolved, action } = exchange;
   if (action?.kind === 'respond') return fixedReply(resolved, action);
   const limited = request.rate && replyAboveRate(request.rate);
   if (limited) return limited;
   if (takesHints(exchange)) await hints.send(exchange);
   if (exchange.bypass) return proxy.forward(exchange);
-  const refusal = request.needsForwardAuth && (await authorizer.refusalOf(exchange));
-  if (refusal) return refusal;
+  return request.needsForwardAuth
+    ? authorizer.guard(exchange, () => read(parts, exchange))
+    : read(parts, exchange);
+}
+
+async function read(parts: Parts, exchange: OpenExchange): Promise<Reply> {
+  const { proxy, misses, checks } = parts;
   const passed = proxy.forwardManyRanges(exchange);
   if (passed) return passed;
 
@@ -109,9 +114,8 @@ async function choose(parts: Parts, exchange: OpenExchange): Promise<Reply> {
   const found = await lookUp(parts, exchange);
 
   // 5. Fetch: now, in the background, or if the stored body turns out to be lost.
-  if (!found.reply || (found.stale && !misses.canRevalidate(exchange, found.stale)))
+  if (!found.reply || (found.stale && !(await misses.revalidates(exchange, found.stale))))
     return misses.fetch(exchange, found);
-  if (found.stale) void misses.revalidate(exchange, found.stale);
   const hit = orElse(found.reply, () => misses.fetch(exchange, { why: found.why }));
   return checks.sampled(exchange, hit, exchange.startedAt);
 }

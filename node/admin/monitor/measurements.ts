@@ -1,5 +1,6 @@
 import { AMOUNT_MAX, type PopReport } from '../../../protocol/admin/monitoring/messages.ts';
 import { type Problem, problem } from '../../../protocol/core/problems.ts';
+import { OUTAGE_ADVICE } from '../../../protocol/sites/outages.ts';
 import type { MetricsRegistry } from '../../platform/metrics.ts';
 import { bytes } from '../../platform/terminal.ts';
 
@@ -62,7 +63,7 @@ export function* measuredProblems(
     yield problem(
       'ORIGIN_DOWN',
       `the origin of ${site} does not respond`,
-      'Check the origin and the route to it.',
+      `Check the origin and the route to it. ${OUTAGE_ADVICE}`,
       site,
     );
   if (freeBytes !== null && freeBytes < FREE_BYTES_MIN) {

@@ -167,6 +167,6 @@ function remedyOf({ rule, code, host, entrance, change }: SiteFailure): string {
   if (rule !== undefined) return 'correct the rule; to close a site on purpose, respond with 410';
   const check = code?.startsWith('HTTP_')
     ? `look up ${code} in docs/reference/errors.md`
-    : 'check the origin with `presage doctor`';
+    : 'check the origin with `presage doctor`; `staleIfError` lets the site serve expired responses meanwhile';
   return change === undefined ? check : `take the change back, or ${check}`;
 }

@@ -15,7 +15,7 @@ import { checkCertificate, checkCharter, checkTls } from './documents.ts';
 import { checkDisk, checkPrivileges } from './files.ts';
 import { type Finding, failure, mapConcurrently, PROBE_MS, skipped, warning } from './finding.ts';
 import { checkGeoDatabase } from './geo.ts';
-import { checkSecrets, probeOrigins } from './origins.ts';
+import { checkOutages, checkSecrets, probeOrigins } from './origins.ts';
 import { checkPeers } from './peers.ts';
 import { checkPorts } from './ports.ts';
 
@@ -73,6 +73,7 @@ export async function diagnose(
     origin: async () => [
       ...(await origins).map(({ finding }) => finding),
       ...(daemon ? [] : checkSecrets(charter?.sites ?? [], config)),
+      ...checkOutages(charter?.sites ?? [], config),
     ],
     dns: () => checkZones(config, charter, { ...options, addresses }),
   };

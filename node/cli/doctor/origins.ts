@@ -5,6 +5,7 @@ import { isIP } from 'node:net';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { OWN_HOST } from '../../../protocol/cluster/charter/origin-settings.ts';
 import { type Route, routesOf } from '../../../protocol/sites/origins.ts';
+import { OUTAGE_ADVICE, plansForOutages } from '../../../protocol/sites/outages.ts';
 import { DEFAULT_SITE, standaloneAddresses } from '../../cluster/standalone.ts';
 import type { Config } from '../../config/config.ts';
 import { tcpListeners } from '../../config/listeners.ts';
@@ -71,6 +72,19 @@ async function probeWithHost(target: Target): Promise<OriginProbe> {
   if (status === undefined || status >= 400) return found;
   const message = `${origin} responds with ${found.status} to the \`Host: ${host}\` of clients, but with ${status} to its own name`;
   return { ...found, finding: warning(message, `Add ${setting}, or make the origin accept that name.`) };
+}
+
+/** Names the sites that an outage of their origin would partly take down. That may be intended, so it is no warning. */
+export function checkOutages(sites: readonly Site[], config: Config): Finding[] {
+  const [first, ...others] = sites.filter((site) => !plansForOutages(site, config.http));
+  const more = others.length > 0 ? ` and ${others.length} more` : '';
+  return first
+    ? [
+        ok(
+          `only paths with a \`lifetime\` outlast an outage at the site ${first.id}${more}. ${OUTAGE_ADVICE}`,
+        ),
+      ]
+    : [];
 }
 
 /** Checks the files with credentials for origins. A running daemon checks them itself, as its directory may differ. */

@@ -67,14 +67,6 @@ export function heldAfterFailure(
   return candidates.find((one) => one && context.deps.index.validity(one.replica) === 'valid');
 }
 
-/** Whether a request would get a stored response if its fetch failed now. */
-export const hasFallback = (
-  context: EdgeContext,
-  resolved: Resolved,
-  lines: RequestLines,
-  known: StoredResponse | undefined,
-): boolean => context.stalePolicy.allows(heldAfterFailure(context, resolved, lines, known), lines);
-
 /** How a stored response may be reused for a request. */
 export type Reuse = 'fresh' | 'while-revalidating' | 'revalidate';
 

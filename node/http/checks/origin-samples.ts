@@ -5,6 +5,7 @@ import type { EdgeContext } from '../cache/context.ts';
 import type { UpstreamRequest } from '../fills/fill.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { underRules } from '../proxy/origin-request.ts';
+import type { Fields } from '../semantics/fields.ts';
 import { Recording } from './samples.ts';
 
 export interface Recorded extends Observed {
@@ -19,17 +20,26 @@ export interface Recorded extends Observed {
 export async function fetchSample(
   { deps: { origin, clock }, background }: EdgeContext,
   { resolved, path, headers: fields, requester }: UpstreamRequest,
-  limit: { readonly ms: number; readonly bytes: number; readonly isAwaited?: boolean },
+  limit: {
+    readonly ms: number;
+    readonly bytes: number;
+    readonly isAwaited?: boolean;
+    /** Set if the client needs the head, however long that takes. The time then limits only the body. */
+    readonly onHead?: ((fields: Fields) => void) | undefined;
+  },
   signal = new Cancellation(),
 ): Promise<Recorded | undefined> {
-  const cancel = clock.after(limit.ms, () => signal.abort(new PresageError('CANCELLED')));
+  const startTimer = () => clock.after(limit.ms, () => signal.abort(new PresageError('CANCELLED')));
+  let cancel = limit.onHead ? undefined : startTimer();
   try {
-    const how = { method: 'GET', network: requester.network, isDispensable: () => true, signal };
+    const how = { method: 'GET', network: requester.network, isDispensable: !limit.onHead, signal };
     const send = () => origin.fetch({ ...underRules(resolved, path, fields), ...how });
     const response = await (limit.isAwaited
       ? send()
       : background.of(resolved).fetch({ priority: 'check', signal }, send));
     const { status, headers, length } = response;
+    limit.onHead?.(headers);
+    cancel ??= startTimer();
     signal.addEventListener('abort', () => response.body.destroy());
     const body =
       (length ?? 0) > limit.bytes ? new Recording() : await Recording.of(response.body, limit.bytes);
@@ -39,6 +49,6 @@ export async function fetchSample(
     // The origin client counts failures.
     return undefined;
   } finally {
-    cancel();
+    cancel?.();
   }
 }

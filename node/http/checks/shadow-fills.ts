@@ -7,6 +7,7 @@ import { ABANDONED } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { PersonalRequest } from '../fills/fill.ts';
 import { clientRequest, detached, withoutCookies, withoutUnkeyed } from '../fills/requests.ts';
+import { carriesSession } from '../fills/sessions.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { whyNotStored } from '../semantics/cache-policy.ts';
 import { endToEnd } from '../semantics/fields.ts';
@@ -85,7 +86,7 @@ export class ShadowFills {
     const pause = this.#paused.get(resolved.key16);
     const now = this.#context.deps.clock.monotonic();
     if (pause?.site !== resolved.site || pause.until <= now) {
-      const hasCredentials = request.hasAuthorization || request.needsForwardAuth || resolved.signed;
+      const hasCredentials = carriesSession(shared, names) || request.needsForwardAuth || resolved.signed;
       if (hasCredentials || !this.#context.options.makesBackgroundRequests) return enterUncompared(shadowed);
       if (this.#context.background.of(live.resolved).pausedMs > 0) return count(shadowed, { skipped: 1 });
       if (await this.#fillShared(shadowed, received, shared)) return;

@@ -23,9 +23,10 @@ import type { SharedRequest } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
 import { repeatedRequest, unchangedRequest } from '../fills/requests.ts';
+import { carriesSession, withCookiesOf } from '../fills/sessions.ts';
 import { forwarded } from '../proxy/origin-request.ts';
 import { unpackHeaders } from '../semantics/client-headers.ts';
-import { firstOf } from '../semantics/fields.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
 import { outlives } from '../semantics/removals.ts';
 import { ADDRESS_FIELD } from '../semantics/request-fields.ts';
@@ -44,7 +45,7 @@ import { BODY_BYTES_MAX, isRefusal, Recording, sampleOf, traitsOfRequest } from 
 // - A difference is counted before its cause is sought, so a failed control cannot hide it.
 // - An alarm needs evidence from several client networks. For a trait, further controls must also rule out chance.
 // - A check reports, but never stops the sharing. An A/B test or a group of clients could otherwise disable the cache.
-// - If the origin fails or is slow, the client gets the hit.
+// - If the origin fails or is slow, the client gets the hit. One with a session waits (`fills/sessions.ts`).
 
 /** Real time and size from which the client of a check gets the stored response after all. */
 const LIMIT = { ms: 2_000, bytes: BODY_BYTES_MAX };
@@ -171,9 +172,15 @@ export class SpotChecks implements Chooser {
     if (!check || check.stored !== hit.source.stored) return hit;
     this.#active += 1;
     check.record.counts.requests += 1;
-    const actual = await fetchSample(this.#context, unchangedRequest(this.#context, exchange), {
+    const sent = unchangedRequest(this.#context, exchange);
+    let stored = hit;
+    const onHead = (fields: Fields) => {
+      stored = withCookiesOf(hit, fields);
+    };
+    const actual = await fetchSample(this.#context, sent, {
       ...LIMIT,
       isAwaited: true,
+      onHead: carriesSession(sent, check.stored.names) ? onHead : undefined,
     });
     // A replacement may fail. The difference is counted by then.
     void Promise.resolve(actual && this.#compare(check, actual))
@@ -182,9 +189,9 @@ export class SpotChecks implements Chooser {
         this.#active -= 1;
       });
     // An open page needs the script that a deploy has removed.
-    if (!actual?.body.bytes || outlives(check.resolved, check.stored, actual)) return hit;
+    if (!actual?.body.bytes || outlives(check.resolved, check.stored, actual)) return stored;
     // The origin may be unable to read what a rule keeps from it, such as long cookies.
-    if (isInconclusive(check, actual) && !isRefusal(actual.status)) return hit;
+    if (isInconclusive(check, actual) && !isRefusal(actual.status)) return stored;
     exchange.request.restore();
     return {
       status: actual.status,

@@ -8,7 +8,7 @@ import { sliceOf } from '../../../protocol/core/slices.ts';
 import { deciderOf } from '../../../protocol/sites/effective-rules.ts';
 import type { Resolved } from '../admission/request.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
-import type { FillRequest, Uncacheable } from './fill.ts';
+import type { FillDetails, SharedRequest, Uncacheable } from './fill.ts';
 import { isUnlocked, PASS_MS, type UrlRecords, VARIANTS_MAX } from './url-records.ts';
 
 // What a URL's responses have shown. The lock only delays requests whose responses cannot be reused, because they cannot
@@ -81,7 +81,7 @@ export class Cacheability {
   }
 
   /** Whether a stored response, or a rule for its path, says that a request will get a reusable response. */
-  isCacheable({ resolved, stored, stripped }: FillRequest): boolean {
+  isCacheable({ resolved, stored, stripped }: SharedRequest & Partial<FillDetails>): boolean {
     const { key, key16, effectiveRules } = resolved;
     if (stored?.lifetimeMs || stripped?.expected || this.#records.get(key16).wasReusable) return true;
     if (sliceOf(key) || namedHashOf(key)) return true;
@@ -108,6 +108,11 @@ export class Cacheability {
   refused(resolved: Resolved): void {
     this.#records.edit(resolved.key16).wasReusable = false;
     this.#setStreak(resolved, Math.min(STREAK_MAX, this.#streakOf(resolved) + 1));
+  }
+
+  /** Whether similar URLs have had reusable responses. */
+  resemblesReusable(resolved: Resolved): boolean {
+    return this.#streakOf(resolved) < 0;
   }
 
   /** Whether the path of a URL has had successes with other queries, and none of them could be reused. */

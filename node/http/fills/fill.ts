@@ -60,6 +60,8 @@ export class Fill {
   tags: readonly string[] = [];
   /** Throttles a replication to its share of the bandwidth, until a client waits for it. */
   readonly pace: Pace | undefined;
+  /** Resolves when clients should get the stale response; see `OriginRequest.onLate`. */
+  readonly late = Promise.withResolvers<void>();
   readonly #awaited = Promise.withResolvers<void>();
 
   constructor(
@@ -134,6 +136,8 @@ export interface AnonymousRequest extends SharedRequest {
 /** A request that is passed on. Only a crossing lets its response into the store. */
 export interface PersonalRequest extends UpstreamRequest, StoringRequest {
   readonly lane: 'personal';
+  /** Whether no other pass could be of use to it. */
+  readonly uncollapsed?: boolean;
 }
 
 /** The circumstances of one fill, which its purpose cannot know. */

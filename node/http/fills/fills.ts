@@ -42,6 +42,7 @@ import { PURPOSES } from './purposes.ts';
 import { mayReadAlong } from './reading-along.ts';
 import { RemovedFiles } from './removed-files.ts';
 import { Revalidations } from './revalidations.ts';
+import { carriesSession } from './sessions.ts';
 import { headFields, Slicer } from './slices/slicer.ts';
 import { validated } from './stripped-responses.ts';
 import { type Obtained, Upstream } from './upstream.ts';
@@ -166,7 +167,7 @@ export class Fills {
     const first = await Promise.race([lock.take(), own.outcome.then(() => own)]);
     const isUsable =
       first.result?.kind === 'streaming' ? first.result.isReusable : first.result?.kind === 'stored';
-    if (first === own || !isUsable) return { fill: own, leader: true };
+    if (first === own || !isUsable || carriesSession(request)) return { fill: own, leader: true };
     // A client gives up its own request only for a body that it can read now.
     if (first.result?.kind === 'streaming' && !mayReadAlong(request.resolved, first.result)) {
       const hasArrived = await Promise.race([first.result.body.arrived(), own.outcome.then(() => false)]);
@@ -191,11 +192,20 @@ export class Fills {
       (begun) => this.#run(begun, request),
       lock,
     );
+    if (request.staleIfError) void fill.late.promise.then(() => this.#goOn(fill));
     fill.route = this.#upstream.routeOf(request);
     if (isAhead(request)) this.#context.deps.fetchingAhead?.(fill.key16, fetchedAhead(fill));
     if (!request.replication) fill.hurry();
     if (!request.uncollapsed && !lock) this.#publish(fill, this.nameOf(request));
     return fill;
+  }
+
+  /** Lets a late fill renew its response after its clients have got the stale one. It may also hang, so no other joins it. */
+  #goOn(fill: Fill): void {
+    fill.waiters.retain();
+    this.withdraw(fill);
+    this.records.overdue(fill.key16, fill.outcome);
+    void fill.outcome.then((outcome) => outcome.kind === 'streaming' && outcome.body.hurry());
   }
 
   /** Returns a test whether an unsafe request has changed a resource since this call. */
@@ -349,10 +359,9 @@ export class Fills {
 
   #servesStale(request: FillRequest, status: number): boolean {
     if (!isFailure(status)) return false;
-    return (
-      request.staleIfError ||
-      this.#context.stalePolicy.allows(this.#heldAfter(request, status), request.lines)
-    );
+    // A 429 may be its client's answer.
+    if (request.staleIfError && (status !== 429 || turnOf(request))) return true;
+    return this.#context.stalePolicy.allows(this.#heldAfter(request, status), request.lines, status);
   }
 
   #conclude(fill: Fill, request: FillRequest, obtained: Obtained): FillOutcome {

@@ -83,7 +83,10 @@ export class Manifests {
     const unpulled = { ...head, response: { ...head.response, body }, isUnpulled: true };
     const withStatus = (other: number) => ({ ...head, response: { ...head.response, status: other } });
     discard(head.response);
-    if (isFailure(status) && request.staleIfError) return head;
+    const servesStale = (after: number) =>
+      request.staleIfError &&
+      (request.isBackground || this.#context.stalePolicy.allows(request.stored, request.lines, after));
+    if (isFailure(status) && servesStale(status)) return head;
     if (status !== 200) return pulling === 'always' ? send('GET') : unpulled;
     if (stored?.status === 200 && (!isTag || isSame(headers, stored.headers))) return withStatus(304);
     const named = isTag ? byDigest(request, headers) : undefined;
@@ -92,7 +95,7 @@ export class Manifests {
     if (pulling === 'always') return send('GET');
     if (pulling === 'within-budget' && !named && this.budget.spend(site.id, headers)) return send('GET');
     // The client could not pull the new image, but it can get the old one.
-    if (request.staleIfError && statedPulls(headers, 'remaining') === 0) return withStatus(429);
+    if (servesStale(429) && statedPulls(headers, 'remaining') === 0) return withStatus(429);
     if (named && !request.isBackground && request.lane !== 'authorized')
       this.#resolved.set(named.resolved.key16, detached(request));
     return unpulled;

@@ -35,7 +35,7 @@ export const isBeforeMove = ({ deps }: EdgeContext, { site, name }: Resolved): b
 export interface Sending
   extends Pick<
     OriginRequest,
-    'method' | 'fills' | 'isPassed' | 'isDispensable' | 'signal' | 'queued' | 'interim'
+    'method' | 'fills' | 'isPassed' | 'isDispensable' | 'onLate' | 'signal' | 'queued' | 'interim'
   > {
   readonly ticket: FetchTicket;
   /** The response that is revalidated. */
@@ -66,6 +66,7 @@ export async function fetchDirectly(
       isPassed: how.isPassed,
       network: requester.network,
       isDispensable: how.isDispensable,
+      onLate: how.onLate,
       signal: how.signal,
       queued: how.queued,
       interim: how.interim,

@@ -7,7 +7,6 @@ import type { Resolved } from '../admission/request.ts';
 import type { HedgedPull, ParentRoute, PeerFill, PeerUse } from '../cache/cluster.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { freshen, withStoredBody } from '../cache/freshen.ts';
-import { hasFallback } from '../cache/lookup.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { isRegistryManifest } from '../semantics/named-content.ts';
@@ -19,6 +18,7 @@ import { isShareablePart } from './continued-reply.ts';
 import type { Fill, FillOutcome, FillRequest } from './fill.ts';
 import {
   extentOf,
+  isOwnRequest,
   isPulledFromParent,
   lacksCredentials,
   mayUseParent,
@@ -32,6 +32,7 @@ import type { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
 import { likeClientsOf } from './requests.ts';
 import { isRevalidable, type Revalidations } from './revalidations.ts';
+import { carriesSession } from './sessions.ts';
 import type { Slicer } from './slices/slicer.ts';
 
 // The source of a fill. The PoPs form a tiered cache: a peer is often nearer than the origin, and saves it egress.
@@ -134,10 +135,11 @@ export class Upstream {
       const replica = await found.stored;
       if (replica && !isAudit) return { ...arrived(replica), kind: 'stored', how: 'peer' };
     }
-    if (
-      this.#pauses.has(fill.key16) &&
-      (request.staleIfError || (request.stored && PURPOSES[request.purpose].status === 'same'))
-    )
+    const canPause = () =>
+      request.stored &&
+      (PURPOSES[request.purpose].status === 'same' ||
+        (request.staleIfError && this.#context.stalePolicy.isChosen(request.stored)));
+    if (this.#pauses.has(fill.key16) && canPause())
       throw new PresageError('ORIGIN_UNREACHABLE', 'the origin has asked for a pause', { status: 429 });
     if (request.purpose === 'holders' || (request.replication?.isPeersOnly && fill.waiters.abandonIfAlone()))
       throw new PresageError('CONTENT_MISSING', 'no other PoP has sent the file');
@@ -193,7 +195,7 @@ export class Upstream {
     const { index, demand, clock } = this.#context.deps;
     return hedged<Obtained>(clock, {
       origin,
-      afterMs,
+      afterMs: carriesSession(request) ? undefined : afterMs,
       isFailure: (obtained) => obtained.kind !== 'stored' && isFailure(obtained.fetched.response.status),
       discard: (obtained) => obtained.kind !== 'stored' && obtained.fetched.response.body.destroy(),
       reserve: async (signal) => {
@@ -355,7 +357,7 @@ export class Upstream {
   async #sendNow(
     request: FillRequest,
     fields: Fields,
-    { ticket, waiters }: Fill,
+    { ticket, waiters, late }: Fill,
     method = 'GET',
   ): Promise<Fetched> {
     const { clock } = this.#context.deps;
@@ -364,14 +366,14 @@ export class Upstream {
     if (isBackground && this.#hasOldRules(resolved))
       throw new PresageError('CONTENT_FENCED', 'the rules have changed since the request was planned');
     const startedAt = clock.monotonic();
-    const isDispensable = () =>
-      isBackground || source !== 'client' || hasFallback(this.#context, resolved, request.lines, stored);
+    const isDispensable = source !== 'client' || (staleIfError && isOwnRequest(request));
     const fetched = await fetchDirectly(this.#context, request, [...credentials, ...fields], {
       ticket,
       stored,
       method,
       fills: sliceOf(resolved.key) ? 'slice' : 'resource',
-      isDispensable: staleIfError || source !== 'client' ? isDispensable : undefined,
+      isDispensable,
+      onLate: staleIfError && !isDispensable ? late.resolve : undefined,
       signal: waiters.signal,
       queued: (claim) => waiters.queued(claim),
       interim,

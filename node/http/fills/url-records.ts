@@ -38,6 +38,8 @@ export interface UrlRecord {
   /** Whether it is known to have a marker. Most URLs have none, and ending one costs a read of the disk. */
   hasMarker?: boolean;
   growth?: GrowthChecks;
+  /** Number of origin requests that go on after their clients have got a stale response. */
+  overdue?: number;
   /** See `Pauses`. */
   pausedUntil?: number;
   /** The start of a run of 304 responses without a validator, demand ms; see `Revalidations`. */
@@ -65,6 +67,14 @@ export class UrlRecords {
     record.place = this.#places++;
     this.#records.set(key16, record);
     return record;
+  }
+
+  /** Counts a request as overdue until it has `ended`, which must not reject. */
+  overdue(key16: Key16, ended: Promise<unknown>): void {
+    const record = this.edit(key16);
+    const add = (requests: number) => (record.overdue = (record.overdue ?? 0) + requests);
+    add(1);
+    void ended.then(() => add(-1));
   }
 
   ofSite(site: SiteId): UrlRecord[] {

@@ -1,4 +1,4 @@
-import { coded, type ErrorCode, type PresageError } from '../../../protocol/core/errors.ts';
+import { coded, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
@@ -80,6 +80,8 @@ export interface Miss extends PersonalWaiter {
   askPeers: boolean;
   /** Whether the request needs its own fetch, because the one that it has waited for had no response for it. */
   uncollapsed: boolean;
+  /** The name of the passes for whose response the request has already waited. */
+  waitedFor?: string;
   /** The lock of a slow body that has let this request go. Its own response may release the others. */
   bodyLock?: BodyLock;
   /** Set once the response to the request without cookies has been discarded. */
@@ -413,10 +415,19 @@ export class Outcomes {
     if (lacksSlices) return undefined;
     // A purge, or a response from a peer, may have arrived during the failed request.
     const held = heldAfterFailure(this.#context, resolved, request.lines, stale?.stored);
-    if (!held || !this.#context.stalePolicy.allows(held, request.lines)) return undefined;
-    if (typeof failure === 'number') return this.staleIfErrorReply(held, 'ORIGIN_UNREACHABLE', failure);
-    const { status } = failure.data;
-    return this.staleIfErrorReply(held, failure.code, typeof status === 'number' ? status : undefined);
+    const [code, stated] =
+      typeof failure === 'number'
+        ? ['ORIGIN_UNREACHABLE' as const, failure]
+        : [failure.code, failure.data.status];
+    const status = typeof stated === 'number' ? stated : undefined;
+    if (!held || !this.#context.stalePolicy.allows(held, request.lines, status)) return undefined;
+    return this.staleIfErrorReply(held, code, status);
+  }
+
+  /** Returns the reply with a stale response if the origin is `late` for a `pending` request, unless a purge has removed it by then. */
+  async staleIfLate(miss: Miss, pending: Promise<unknown>, late: Promise<void>): Promise<Reply | undefined> {
+    const isLate = await Promise.race([pending.then(() => false), late.then(() => true)]);
+    return isLate ? this.staleAfter(miss, new PresageError('ORIGIN_TIMEOUT')) : undefined;
   }
 }
 

@@ -7,7 +7,6 @@ import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Freshened, freshen, withStoredBody } from '../cache/freshen.ts';
-import { hasFallback } from '../cache/lookup.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import { failureReply } from '../delivery/errors.ts';
@@ -19,6 +18,7 @@ import type { Fills } from '../fills/fills.ts';
 import { fetchDirectly, ticketFor } from '../fills/origin-fetch.ts';
 import { sharedRequest } from '../fills/requests.ts';
 import { isRevalidable } from '../fills/revalidations.ts';
+import { carriesSession, renewsSession, withCookiesOf } from '../fills/sessions.ts';
 import { validated } from '../fills/stripped-responses.ts';
 import { withdrawExpired } from '../fills/withdrawals.ts';
 import { Cancellation } from '../messages/cancellation.ts';
@@ -39,9 +39,10 @@ import type { MarkerKeeper } from './markers.ts';
 import type { Miss } from './outcomes.ts';
 import { OBTAINED, type Outcomes } from './outcomes.ts';
 import { copyAfterMarker } from './peer-copies.ts';
+import { unattended } from './unattended.ts';
 
-/** The result of a pass for the requests that wait: a response in a fill, a reason to start again, such as a marker, or nothing. */
-export type Left = Fill | 'again' | 'nothing';
+/** The result of a pass for the requests that wait: a response in a fill, a reason to start again, such as a marker, or nothing. After `unsent`, another takes the lock. */
+export type Left = Fill | 'again' | 'unsent' | 'nothing';
 
 /** One request on its way to the origin. */
 export interface Pass {
@@ -56,6 +57,14 @@ export interface Pass {
   readonly unawaited?: Cancellation | undefined;
   /** Set while a marker waits for the end of the body. */
   isMarking?: boolean;
+}
+
+/** The state of a pass between its request and its response. */
+interface Sending {
+  /** The client's own variant, if the origin has got its validators. */
+  readonly own: StoredResponse | undefined;
+  hasChanged(): boolean;
+  cancel(): void;
 }
 
 export interface PassParts {
@@ -83,7 +92,8 @@ export class PassSender {
     const { stalePolicy, deps, pop, background } = this.#context;
     const stored = miss.stale?.stored;
     const staleIfError = stalePolicy.allows(stored, request.lines);
-    if (staleIfError && fills.pauses.has(resolved.key16)) return outcomes.staleAfter(miss, 429);
+    const paused = staleIfError && fills.pauses.has(resolved.key16) && outcomes.staleAfter(miss, 429);
+    if (paused) return paused;
     const own =
       stored && !stored.file && isOwnResponse(sent, stored) && isRevalidable(this.#context, stored)
         ? stored
@@ -98,6 +108,8 @@ export class PassSender {
     const signal = new Cancellation();
     const cancel = () => signal.abort(ABANDONED);
     permit.signal.addEventListener('abort', cancel);
+    const late = Promise.withResolvers<void>();
+    const sending = { own: validators.length > 0 ? own : undefined, hasChanged, cancel };
     try {
       const send = () =>
         fetchDirectly(this.#context, sent, isNarrowed ? narrowingOf(request) : validators, {
@@ -106,49 +118,72 @@ export class PassSender {
           method: 'GET',
           fills: sent.needsForwardAuth ? undefined : 'resource',
           isPassed: true,
-          isDispensable: staleIfError
-            ? () => hasFallback(this.#context, resolved, request.lines, stored)
-            : undefined,
+          onLate: staleIfError ? late.resolve : undefined,
           signal,
           interim,
         });
-      let fetched = await (miss.isBackground
+      const pending = miss.isBackground
         ? background.of(resolved).run({ ...BORROWED, unawaited: pass.unawaited }, send, (one) => one.response)
-        : send());
+        : send();
+      const mayLeave = staleIfError && !miss.isBackground && !carriesSession(sent, stored?.names);
+      const first =
+        (mayLeave && (await outcomes.staleIfLate(miss, pending, late.promise))) || (await pending);
       permit.signal.removeEventListener('abort', cancel);
-      const { response } = fetched;
-      fills.pauses.observe(resolved, sent.lines, response);
-      const other = isFailure(response.status)
-        ? outcomes.staleAfter(miss, response.status)
-        : this.#mayBeKept(pass, response) && (await this.#kept(miss, fetched));
-      if (other) {
-        discard(response);
-        return other;
-      }
-      if (own && validators.length > 0) {
-        fills.revalidations.observe(own, fetched);
-        if (response.status === 304) {
-          response.body.destroy();
-          const freshened = await freshen(this.#context, resolved, own, fetched);
-          if (freshened?.kind !== 'personal') return await this.#confirmed(pass, own, freshened);
-          fetched = withStoredBody(this.#context, own.replica, fetched, freshened.headers);
-          fetched.response.body.once(
-            'close',
-            () => void deps.index.drop(resolved.key16, own.replica.variant),
-          );
-        }
-      }
-      if (sent.stripped) {
-        const valid = await this.#validated(pass, sent.stripped, fetched.response);
-        if (!valid) return undefined;
-        fetched = { ...fetched, response: valid };
-      }
-      return await this.#replyOf(pass, fetched, hasChanged(), cancel);
+      if ('response' in first) return await this.#received(pass, sending, first);
+      const renewed = unattended(miss.exchange, async (exchange) =>
+        this.#received({ ...pass, miss: { ...miss, exchange, isBackground: true } }, sending, await pending),
+      );
+      fills.records.overdue(resolved.key16, renewed);
+      return first;
     } catch (thrown) {
       const error = coded(thrown);
       if (error.code === 'HTTP_OVERLOADED') throw error;
       return outcomes.staleAfter(miss, error) ?? failureReply(error, pop, miss.why);
     }
+  }
+
+  async #received(
+    pass: Pass,
+    { own, hasChanged, cancel }: Sending,
+    received: Fetched,
+  ): Promise<Reply | undefined> {
+    const { miss, sent } = pass;
+    const { resolved } = sent;
+    const { fills, outcomes } = this.#parts;
+    const { response } = received;
+    let fetched = received;
+    fills.pauses.observe(resolved, sent.lines, response);
+    const isRenewing = renewsSession(sent, response.headers);
+    const other = isFailure(response.status)
+      ? outcomes.staleAfter(miss, response.status)
+      : this.#mayBeKept(pass, response) && (await this.#kept(miss, fetched));
+    if (other) {
+      discard(response);
+      return isRenewing ? withCookiesOf(other, response.headers) : other;
+    }
+    if (own) fills.revalidations.observe(own, fetched);
+    if (own && response.status === 304) {
+      response.body.destroy();
+      const freshened = await freshen(this.#context, resolved, own, fetched);
+      if (freshened?.kind !== 'personal') return this.#confirmed(pass, own, freshened);
+      fetched = withStoredBody(this.#context, own.replica, fetched, freshened.headers);
+      fetched.response.body.once(
+        'close',
+        () => void this.#context.deps.index.drop(resolved.key16, own.replica.variant),
+      );
+    }
+    if (sent.stripped) {
+      // A second request would carry the session that has just ended.
+      if (isRenewing && !resolved.effectiveRules.settings.ignore?.includes('set-cookie'))
+        return passedReply(this.#context, miss.exchange, fetched.response, {
+          why: miss.why,
+          detail: 'set-cookie',
+        });
+      const valid = await this.#validated(pass, sent.stripped, fetched.response);
+      if (!valid) return undefined;
+      fetched = { ...fetched, response: valid };
+    }
+    return this.#replyOf(pass, fetched, hasChanged(), cancel);
   }
 
   #mayBeKept({ miss, sent: { resolved }, isSolitary }: Pass, response: OriginResponse): boolean {

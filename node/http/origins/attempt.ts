@@ -58,6 +58,7 @@ function copyOf(request: OriginRequest, settings: Settings, origins: readonly st
     upgrade: request.upgrade,
     isGrpc: request.isGrpc,
     isDispensable: request.isDispensable,
+    onLate: request.onLate,
     fills: request.fills,
     isPassed: request.isPassed,
     signal: request.signal,

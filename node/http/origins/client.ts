@@ -32,7 +32,11 @@ export function createOrigin(given: Partial<OriginOptions>, deps: OriginDeps): O
   const connections = new ServerConnections(options, deps);
   const signed = withCredentials(secrets, clock, traced(tracer, connections.fetch));
   const followed = withClientLocations(new Redirects(clock, withoutRefusedPurpose(clock, signed)).fetch);
-  const fetch = resuming(clock, options.responseTimeoutMs, new Failover(health, deps, followed).fetch);
+  const fetch = resuming(
+    clock,
+    options.responseTimeoutMs,
+    new Failover(health, deps, followed, options.responseTimeoutMs).fetch,
+  );
   return {
     fetch: async (request) => fetch(routed(request)),
     conditionOf: (origins) => health.conditionOf(origins),

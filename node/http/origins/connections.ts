@@ -154,7 +154,6 @@ export class ServerConnections {
     const flat: string[] = ['host', request.host];
     for (const field of request.headers) flat.push(field[0], field[1]);
     const { settings, isDispensable } = request;
-    const longestMs = settings.originTimeout ?? passTimeoutMs;
     const call = {
       method: request.method,
       path: request.path,
@@ -164,7 +163,6 @@ export class ServerConnections {
       upgrade: request.upgrade,
       signIn: request.signIn,
       headersTimeout: settings.originTimeout ?? (isDispensable ? responseTimeoutMs : passTimeoutMs),
-      extendedTimeout: isDispensable && (() => (isDispensable() ? 0 : longestMs)),
       isForStore: request.fills !== undefined,
       onInfo: request.interim && forwardInterim(request.interim, request.body !== undefined),
     };

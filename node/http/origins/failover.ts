@@ -34,12 +34,14 @@ export class Failover {
   readonly #health: OriginHealth;
   readonly #deps: Pick<World, 'clock' | 'metrics'>;
   readonly #send: Send;
+  readonly #lateMs: number;
   /** The origin that has sent a version of a file, unless it was the first. Others may have different validators. */
   readonly #sources = new BoundedMap<string, string>(SOURCES_MAX);
   /** The origin that last responded to a sign-in. No other knows its client. */
   readonly #signedIn = new BoundedMap<string, string>(SOURCES_MAX);
 
-  constructor(health: OriginHealth, deps: Pick<World, 'clock' | 'metrics'>, send: Send) {
+  constructor(health: OriginHealth, deps: Pick<World, 'clock' | 'metrics'>, send: Send, lateMs: number) {
+    this.#lateMs = lateMs;
     this.#health = health;
     this.#deps = deps;
     this.#send = send;
@@ -113,7 +115,8 @@ export class Failover {
       isSkipped && hangs
         ? this.#deps.clock.after(PROBE_MS + responseMs, leave)
         : this.#health.onHang(origin, () => leave() && own.abort());
-    const sent = this.#watched(origin, { ...request, signal: own.signal });
+    const onLate = request.onLate && (() => (leave() ? own.abort() : request.onLate?.()));
+    const sent = this.#watched(origin, { ...request, onLate, signal: own.signal });
     try {
       const response = await Promise.race([sent, left.promise]);
       if (response.body.whole) unlink();
@@ -129,7 +132,12 @@ export class Failover {
   }
 
   #watched(origin: string, request: Routed): Promise<OriginResponse> {
-    return this.#health.watch(origin, request, () => this.#send(attemptAt(origin, request)));
+    return this.#health.watch(
+      origin,
+      request,
+      () => this.#send(attemptAt(origin, request)),
+      request.settings.originTimeout ?? this.#lateMs,
+    );
   }
 
   #preferredFor(request: Routed): readonly string[] {

@@ -4,6 +4,7 @@ import { isServerError, UNAVAILABLE } from '../../../protocol/core/origin-status
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { FAILURES_MAX, SKIP_MS } from '../../../protocol/replication/breakers.ts';
+import { ORIGIN_DEFAULTS } from './options.ts';
 import type { Condition, OriginRequest, OriginResponse } from './origin.ts';
 
 const ORIGINS_MAX = 4_096;
@@ -143,11 +144,12 @@ export class OriginHealth {
     return () => void onHang.delete(listener);
   }
 
-  /** Records how a request ends. */
+  /** Records how a request ends. One with `onLate` counts as a timeout after `lateMs`, although it goes on. */
   watch(
     origin: string,
-    { isGrpc }: Pick<OriginRequest, 'isGrpc'>,
+    { isGrpc, onLate }: Pick<OriginRequest, 'isGrpc' | 'onLate'>,
     send: () => Promise<OriginResponse>,
+    lateMs: number = ORIGIN_DEFAULTS.responseTimeoutMs,
   ): Promise<OriginResponse> {
     const { clock } = this.#deps;
     const state = this.#stateOf(origin);
@@ -155,11 +157,20 @@ export class OriginHealth {
     const startedAt = clock.monotonic();
     state.unanswered ??= { first: startedAt, last: startedAt };
     state.unanswered.last = startedAt;
+    let hasFailed = false;
     // If other requests got a good response in the meantime, the fault lies with this one.
     const failed = (reason: string, hangs: boolean) => {
-      if (state.goodResponses === goodResponses) this.#failed(state, reason, hangs);
+      if (state.goodResponses === goodResponses && !hasFailed) this.#failed(state, reason, hangs);
+      hasFailed = true;
     };
+    const cancel =
+      onLate &&
+      clock.after(lateMs, () => {
+        failed('ORIGIN_TIMEOUT', true);
+        onLate();
+      });
     const responded = (response: OriginResponse) => {
+      cancel?.();
       this.#responded(origin, state);
       if (UNAVAILABLE.has(response.status)) failed(`status ${response.status}`, response.status === 504);
       else {
@@ -169,6 +180,7 @@ export class OriginHealth {
       return response;
     };
     return new Promise<OriginResponse>((resolve) => resolve(send())).then(responded, (error) => {
+      cancel?.();
       const failure = coded(error);
       // Any client can send a gRPC call to a healthy origin that does not speak HTTP/2.
       if (isGrpc && failure.data.proxyStatus !== 'connection_refused') throw error;

@@ -28,11 +28,10 @@ export interface OriginRequest {
   readonly upgrade?: readonly string[] | undefined;
   /** Whether to use HTTP/2 without timeouts. The caller must limit such requests, and end them with `signal`. */
   readonly isGrpc?: boolean | undefined;
-  /**
-   * Whether no client depends on the response, because none waits or a stale one may be served. It is asked when the
-   * shorter timeout is over, because a purge may have removed the stale response by then.
-   */
-  readonly isDispensable?: (() => boolean) | undefined;
+  /** Whether no client waits for the response, so that the shorter timeout applies. */
+  readonly isDispensable?: boolean | undefined;
+  /** Set if a stale response may be served. Called when the shorter timeout is over, while the request goes on. */
+  readonly onLate?: (() => void) | undefined;
   /** Set if the response is meant for the store. The caller checks the version of a slice. */
   readonly fills?: 'resource' | 'slice' | undefined;
   /** Whether a client's request is passed on; see `OriginOptions.passConnections`. */
@@ -70,6 +69,8 @@ export interface OriginResponse {
   /** Real Unix ms. */
   readonly requestedAt: number;
   readonly receivedAt: number;
+  /** The age at `receivedAt` if a parent has already computed it, seconds. */
+  readonly age?: number | undefined;
   /** Time from writing the request to this head, ms. It leaves out the wait for a connection, and the handshakes. */
   readonly firstByteMs?: number | undefined;
 }

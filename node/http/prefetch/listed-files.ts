@@ -195,7 +195,7 @@ export class ListedFiles {
         ...underRules(request.resolved, request.path, request.headers),
         method: 'HEAD',
         network: OWN_NETWORK,
-        isDispensable: () => true,
+        isDispensable: true,
         signal,
       });
     const response = await this.#context.background

@@ -7,9 +7,11 @@ import type { Exchange } from '../admission/exchange.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
+import { withCookiesOf } from '../fills/sessions.ts';
 import { discard } from '../origins/bodies.ts';
 import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
 import { targetOf } from '../origins/redirects.ts';
+import type { Fields } from '../semantics/fields.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { expiryOf, isPresigned } from '../semantics/signatures.ts';
@@ -45,27 +47,34 @@ export class Authorizer {
     this.#context = context;
   }
 
-  /**
-   * Returns `undefined` if the client may use the cache, and otherwise the origin's reply to it. Throws `ORIGIN_*` if
-   * the origin cannot be asked.
-   */
-  async refusalOf(exchange: Exchange): Promise<Reply | undefined> {
+  /** Returns the reply of `read` if the client may use the cache, and otherwise that of the origin. Throws `ORIGIN_*`. */
+  async guard(exchange: Exchange, read: () => Promise<Reply>): Promise<Reply> {
+    const heads: Fields[] = [];
+    const reply = (await this.#refusalOf(exchange, heads)) ?? (await read());
+    return heads.reduceRight((later, head) => withCookiesOf(later, head), reply);
+  }
+
+  async #refusalOf(exchange: Exchange, heads: Fields[]): Promise<Reply | undefined> {
     const context = this.#context;
     const whole = originRequest(context, exchange, false);
     const own = authRequestFor(exchange, whole);
-    const refused = await this.#ask(exchange, own);
+    const refused = await this.#ask(exchange, own, heads);
     if (refused && own.method === whole.method && refused.status >= 400 && refused.status !== 416)
       return passedReply(context, exchange, refused, SOURCE);
     const plain = refused ? undefined : canonicalFormOf(exchange, own);
-    const other = refused ?? (plain && (await this.#ask(exchange, plain)));
+    const other = refused ?? (plain && (await this.#ask(exchange, plain, heads)));
     if (!other) return undefined;
     // This is not the response to the client's request. For example, it lacks the body of an error.
     discard(other);
     return passedReply(context, exchange, (await askOrigin(context, exchange, whole)).response, SOURCE);
   }
 
-  /** Returns the origin's response, unless it grants access. */
-  async #ask(exchange: Exchange, authRequest: OriginRequest): Promise<OriginResponse | undefined> {
+  /** Returns the origin's response, unless it grants access. Adds its fields to `heads`. */
+  async #ask(
+    exchange: Exchange,
+    authRequest: OriginRequest,
+    heads: Fields[],
+  ): Promise<OriginResponse | undefined> {
     const { clock, metrics } = this.#context.deps;
     const { request, resolved } = exchange;
     const count = (result: string) =>
@@ -79,6 +88,7 @@ export class Authorizer {
     if (askedAt < (this.#grants.get(key) ?? 0)) return void count('remembered');
     const validMs = expiryOf(resolved.verbatim, request.lines('authorization')[0]) - clock.now();
     const { response } = await askOrigin(this.#context, exchange, authRequest);
+    heads.push(response.headers);
     const isAllowed = isGranted(response, resolved);
     count(isAllowed ? 'allowed' : 'refused');
     if (!isAllowed) return response;

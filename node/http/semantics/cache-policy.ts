@@ -84,6 +84,13 @@ export interface CachePolicy {
   /** Whether the lifetime comes from a rule. It then counts from the fetch, regardless of Age. */
   readonly isRuled: boolean;
   readonly limits: StaleLimits;
+  /**
+   * Time after the expiry for which the URL is known to be no expired link, ms. It has no end if a rule has a `lifetime` for the
+   * path. Otherwise it is the part of the origin's lifetime that Presage has cut off, as under `maxLifetime`.
+   */
+  readonly vouchedMs: number;
+  /** Whether the site or a rule has `staleIfError`. */
+  readonly hasRuledIfError: boolean;
   /** The names in Vary. */
   readonly names: readonly string[];
   /** Fields that are only for the client that caused the response. */
@@ -128,7 +135,8 @@ export function cachePolicyOf(response: ResponseHead, given: PolicySettings, now
     lifetimeMs = FALLBACK_MS;
   const hasLifetime = lifetimeMs > 0 && !isNoCache;
   const longestMs = longestLifetime(rule, response, ruledMs !== undefined);
-  lifetimeMs = Math.min(lifetimeMs, longestMs);
+  const cutMs = Math.max(0, lifetimeMs - longestMs);
+  lifetimeMs -= cutMs;
   const spareSeconds = (longestMs - lifetimeMs) / 1000;
   const named = [...directives.fieldsOf('private'), ...directives.fieldsOf('no-cache')];
   // `max-age` is written for browsers, and is no permission to share a page that starts a session.
@@ -154,6 +162,8 @@ export function cachePolicyOf(response: ResponseHead, given: PolicySettings, now
     isExplicit: explicit !== undefined,
     isRuled: ruledMs !== undefined,
     limits: limits.whileRevalidate > spareSeconds ? { ...limits, whileRevalidate: spareSeconds } : limits,
+    vouchedMs: (ofRule ?? rule.lifetime?.[200]) === undefined ? cutMs : Number.POSITIVE_INFINITY,
+    hasRuledIfError: rule.staleIfError !== undefined,
     names: names === '*' ? [] : names,
     omit: rule.sharesCookies && !ignoresCookie ? named : [...named, 'set-cookie'],
     allowsAuthorization: isPublic && hasLifetime && isDeclaredPublic(headers),

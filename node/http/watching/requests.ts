@@ -97,8 +97,7 @@ export class IndexRequests {
     this.count += 1;
     const request = underRules(resolved, path, [...headers, ...conditions]);
     // As for a fill, the origin gets the credentials of this PoP.
-    const send = () =>
-      origin.fetch({ ...request, method, fills: 'resource', isDispensable: () => true, signal });
+    const send = () => origin.fetch({ ...request, method, fills: 'resource', isDispensable: true, signal });
     return background.of(resolved).fetch({ priority: 'soon', isPatient: true, signal }, send);
   }
 }

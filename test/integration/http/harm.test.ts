@@ -244,20 +244,23 @@ describe('Own', () => {
     expect(origin.seen[2]?.headers.cookie).toBeUndefined();
   });
 
-  it.each(['Cookie: session=1', 'X-Api-Key: 1'])(
-    'prefetches no parts of a personal page for a client with %s',
-    async (field) => {
-      await begin(
-        ({ url }, response) =>
-          void response
-            .writeHead(200, { 'cache-control': 'private', 'content-type': 'text/html' })
-            .end(`<img src="${url}.png">`),
-      );
-      await get('/member', field);
-      await get('/guest');
-      await expect.poll(() => ordered.map(({ key }) => key)).toEqual(['www.example/guest.png']);
-    },
-  );
+  it.each([
+    ['Cookie: session=1', {}],
+    ['X-Api-Key: 1', {}],
+    ['Accept: */*', { 'cache-control': 'private' }],
+    ['Accept: */*', { 'cache-control': 'no-store' }],
+    ['Accept: */*', { 'set-cookie': 'a=1' }],
+  ])('prefetches no parts of a personal page for a client with %s and %j', async (field, own) => {
+    await begin(
+      ({ url }, response) =>
+        void response
+          .writeHead(200, { 'content-type': 'text/html', ...(url === '/member' && own) })
+          .end(`<img src="${url}.png">`),
+    );
+    await get('/member', field);
+    await get('/guest');
+    await expect.poll(() => ordered.map(({ key }) => key)).toEqual(['www.example/guest.png']);
+  });
 
   it('does not serve a coding that the client has excluded, even without Vary', async () => {
     await begin(({ headers }, response) => {
@@ -395,14 +398,14 @@ describe('Reached', () => {
     await stored(1);
     under.demand.push(61_000);
     origin.handler = () => undefined;
-    for (let timeouts = 0; timeouts < 2; timeouts += 1) await get('/a');
+    await get('/a');
     const tested = Promise.withResolvers<void>();
     origin.handler = async (_request, response) => {
       await tested.promise;
       response.writeHead(200, FRESH).end('new');
     };
     expect(await get('/a')).toContain('old');
-    expect(under.metrics.counts.get('origin_failures_total ORIGIN_TIMEOUT')).toBe(2);
+    await expect.poll(() => origin.seen).toHaveLength(3);
     tested.resolve();
     await expect.poll(() => get('/a')).toContain('new');
   });

@@ -354,7 +354,7 @@ describe('Timeouts towards the origin', () => {
   it('let a request wait longer if a client depends on it', async () => {
     const port = await listen(rawServer((socket) => setTimeout(() => socket.write(ok('ok')), 1_600)));
     const request = clientOf(`http://127.0.0.1:${port}`, { responseTimeoutMs: 1 });
-    const results = [request(), request({ upgrade: ['websocket'] }), request({ isDispensable: () => true })];
+    const results = [request(), request({ upgrade: ['websocket'] }), request({ isDispensable: true })];
     expect(await Promise.all(results)).toEqual(['ok', 'ok', 'ORIGIN_TIMEOUT']);
   });
 

@@ -70,7 +70,7 @@ async function start(setting: Partial<EdgeSetting> = {}, control = 'max-age=60')
 }
 
 describe('The parts of a page', () => {
-  it.each(['max-age=60', 'no-store'])(
+  it.each(['max-age=60', 'no-cache'])(
     'are ordered before its end, blockers first, with %s',
     async (control) => {
       const { get, ordered, paths, finish } = await start({}, control);

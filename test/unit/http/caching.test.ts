@@ -143,6 +143,8 @@ describe('freshness', () => {
   ])('reads Age %s as %i s', (text, expected) => expect(ageValue([['age', text]])).toBe(expected));
   it('corrects the age on arrival for the delay and the date', () => {
     expect(initialAge([['age', '30']], NOW - 2500, NOW)).toBe(32);
+    expect(initialAge([['date', at(-3)]], NOW - 3_000, NOW)).toBe(0);
+    expect(initialAge([['age', '0']], NOW - 3_000, NOW)).toBe(0);
     expect(initialAge([['date', at(-100)]], NOW, NOW)).toBe(100);
     expect(initialAge([['date', at(100)]], NOW, NOW)).toBe(0);
   });

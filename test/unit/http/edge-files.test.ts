@@ -80,7 +80,7 @@ describe('edgeOptions', () => {
       ...configurable,
       name: 'a',
       maxObjectBytes: 2 ** 30,
-      staleIfErrorSeconds: 86_400,
+      staleIfErrorSeconds: undefined,
     });
     const configured = config('[http]\nheuristic = 0.1\nheuristicMax = "1h"\nstaleIfError = "0s"');
     expect(edgeOptions(configured, 'a')).toMatchObject({

@@ -13,9 +13,11 @@ import { SITE_RULE } from '../../../../protocol/cluster/charter/rule.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { Clock } from '../../../../protocol/core/ports/clock.ts';
 import { rulesOf } from '../../../../protocol/sites/effective-rules.ts';
+import { OUTAGE_ADVICE, plansForOutages } from '../../../../protocol/sites/outages.ts';
 import { candidateOf } from '../../../../protocol/sites/shadow-rules.ts';
 import type { Sites } from '../../../../protocol/sites/sites.ts';
 import { presetText } from '../../../cluster/presets.ts';
+import type { Config } from '../../../config/config.ts';
 import { counted, percent, printable, span, table } from '../../../platform/terminal.ts';
 import { type CheckSource, checkResults, printChecks } from '../results/checks.ts';
 import { choice, count, limit, list, nullable, number, text } from '../results/fields.ts';
@@ -35,6 +37,7 @@ const siteAdvice = v.object({
   requests: count('Client requests in that time'),
   waited: count('Requests that waited for the origin'),
   problem: nullable(choice(REASON_NAMES, 'Most frequent reason, if most requests wait and need not')),
+  outageAdvice: v.optional(text('How to protect all paths from an outage of the origin, unless that is set')),
   groups: list(
     v.object({
       reason: choice(REASON_NAMES, 'Why the requests waited'),
@@ -64,6 +67,7 @@ type SiteAdvice = v.InferOutput<typeof siteAdvice>;
 
 interface Needs {
   readonly clock: Clock;
+  readonly config: Pick<Config, 'http'>;
   readonly monitor: CheckSource;
   readonly sites: Sites;
   readonly waits: WaitLedger;
@@ -79,7 +83,7 @@ export const advise = method({
   }),
   command: { section: 'rules', options: { site: '--site <ID>', limit: '--limit <N>' } },
 
-  async run({ site: wanted, limit: rows }, { clock, monitor, sites, waits }: Needs) {
+  async run({ site: wanted, limit: rows }, { clock, config, monitor, sites, waits }: Needs) {
     const chosen = sites.all.filter(({ id }) => wanted === undefined || id === wanted);
     if (wanted !== undefined && chosen.length === 0) {
       const known = sites.all.map(({ id }) => id).join(', ');
@@ -91,7 +95,8 @@ export const advise = method({
       checks,
       sites: chosen.flatMap((site) => {
         const record = waits.read(site.id, now);
-        return record ? adviceFor(site, record, rows, now) : [];
+        const outage = plansForOutages(site, config.http) ? {} : { outageAdvice: OUTAGE_ADVICE };
+        return record ? { ...adviceFor(site, record, rows, now), ...outage } : [];
       }),
     };
   },
@@ -240,7 +245,16 @@ function describePreset({ preset, cookies }: RuleProposal & { kind: 'preset' }, 
   return { preset, toml: lines.join('\n'), notes };
 }
 
-function printSite({ site, periodMs, requests, waited, groups, headers, proposals }: SiteAdvice): string {
+function printSite({
+  site,
+  periodMs,
+  requests,
+  waited,
+  groups,
+  headers,
+  proposals,
+  outageAdvice,
+}: SiteAdvice): string {
   const headline = `${printable(site)}: ${waited.toLocaleString('en')} of ${counted(requests, 'request')} waited for the origin in the last ${span(periodMs)}`;
   if (groups.length === 0) return headline;
   const rows = groups.map((group) => [
@@ -264,6 +278,7 @@ function printSite({ site, periodMs, requests, waited, groups, headers, proposal
         'If one changes no response and is no credential, add it to `harmlessHeaders`.',
     );
   }
+  if (outageAdvice) legend.push(printable(outageAdvice));
   // In TOML, a key of the site must precede its rules.
   const changes = proposals
     .toSorted((a, b) => Number(a.preset === null) - Number(b.preset === null))

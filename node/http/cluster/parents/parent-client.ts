@@ -17,6 +17,7 @@ import { ArrivingBody } from '../../messages/origin-body.ts';
 import type { OriginResponse } from '../../origins/origin.ts';
 import { continuedResponse } from '../../origins/resuming.ts';
 import { type Fields, firstOf } from '../../semantics/fields.ts';
+import { ageValue } from '../../semantics/freshness.ts';
 import { purgeableOf } from './fence.ts';
 import { ParentLink, type ParentLinkDeps } from './parent-link.ts';
 
@@ -164,6 +165,7 @@ export class ParentClient {
         trailers: () => arriving.trailers,
         requestedAt: sharedForMs === undefined ? requestedAt : receivedAt,
         receivedAt,
+        age: sharedForMs === undefined ? undefined : ageValue(head.headers),
       };
       return { response, sharedForMs };
     } catch (error) {

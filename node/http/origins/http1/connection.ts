@@ -244,11 +244,6 @@ export class OriginConnection implements ResponseSink {
     // A pause in the client's upload is not the origin's fault. Its next piece starts the timer again.
     const awaitsClient = this.#stopUpload && !this.#socket.writableNeedDrain && !this.#writeError;
     if (!this.#awaitsHead || awaitsClient) return;
-    const leftMs = this.#sentAt + (this.#call?.request.extendedTimeout?.() ?? 0) - performance.now();
-    if (leftMs > 0) {
-      this.#awaitHead(Math.ceil(leftMs));
-      return;
-    }
     const proxyStatus = 'http_response_timeout';
     this.destroy(new PresageError('ORIGIN_TIMEOUT', `${proxyStatus}: no response in time`, { proxyStatus }));
   };

@@ -15,8 +15,6 @@ const UNREAD_BYTES = { most: 64 * 1024, leastOfPiece: 512 };
 export interface PooledCall extends OriginCall {
   /** Maximum wait for the head, real ms. */
   readonly headersTimeout: number;
-  /** Called when that is over. It may return a longer time, which also counts from the start of the request. */
-  readonly extendedTimeout?: (() => number) | undefined;
   /** Whether the body will probably be written to the store, which recycles its pieces. */
   readonly isForStore?: boolean;
   /** Receives interim responses. */

@@ -115,7 +115,7 @@ async function fetchFrom(
   });
   if (fault === 'hang') {
     await pause(clock, responseTimeoutMs, signal);
-    if (!isDispensable?.()) await pause(clock, passTimeoutMs - responseTimeoutMs, signal);
+    if (!isDispensable) await pause(clock, passTimeoutMs - responseTimeoutMs, signal);
     throw new PresageError('ORIGIN_TIMEOUT');
   }
   await pause(clock, thinkMs + delayMs, signal);
