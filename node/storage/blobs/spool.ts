@@ -16,7 +16,7 @@ import { Extent, type FileStamp } from '../../../protocol/core/ports/extents.ts'
 import { totalLength } from '../../../protocol/core/total-length.ts';
 import { OpenFile } from '../../platform/open-file.ts';
 import type { DiskCalls } from '../disks/calls.ts';
-import type { DiskSpace } from '../disks/space.ts';
+import type { DiskSpace, UnsizedBody } from '../disks/space.ts';
 import type { ChunkCipher, Sealing } from './cipher.ts';
 import { diskError, withFolder } from './files.ts';
 import { type BlobFrame, encodeFrame, fileBytes, HEADER_BYTES } from './format.ts';
@@ -61,7 +61,7 @@ export class Spool implements BlobWriter {
   /** The end of the file. */
   #position = HEADER_BYTES;
   #reserved = 0;
-  #unsized = 0;
+  readonly #unsized: UnsizedBody | undefined;
   #file: OpenFile | undefined;
   /** Resolves when no piece waits, or after a failure. */
   #writing: Promise<void> | undefined;
@@ -71,6 +71,7 @@ export class Spool implements BlobWriter {
 
   constructor(host: WriterHost, follower: Follower | undefined) {
     this.#host = host;
+    this.#unsized = host.isUnsized ? host.space.beginUnsized() : undefined;
     this.#follower = host.cipher ? undefined : follower;
   }
 
@@ -99,7 +100,6 @@ export class Spool implements BlobWriter {
   async finish(): Promise<Manifest> {
     if (this.#isClosed) throw new PresageError('INTERNAL', 'a blob was finished twice');
     this.#isClosed = true;
-    this.#countUnsized(-this.#unsized);
     try {
       await this.#writing;
       if (this.#failure) throw this.#failure;
@@ -121,6 +121,7 @@ export class Spool implements BlobWriter {
       );
       for (const result of results) if (result.status === 'rejected') throw result.reason;
       await this.#host.commit({ ...manifest, salt: cipher?.salt }, path, this.#reserved, file.seal());
+      this.#unsized?.end(true);
       file.release();
       return manifest;
     } catch (error) {
@@ -206,14 +207,9 @@ export class Spool implements BlobWriter {
   /** Reserves the space for a file with a body of this size. */
   async #reserve(size: number): Promise<void> {
     const bytes = fileBytes({ size, encrypted: this.#host.cipher !== undefined }) - this.#reserved;
-    if (this.#host.isUnsized && !this.#isClosed) this.#countUnsized(bytes);
+    this.#unsized?.add(bytes);
     if (bytes > 0) await this.#host.space.reserve(bytes);
     this.#reserved += bytes;
-  }
-
-  #countUnsized(bytes: number): void {
-    this.#host.space.countUnsized(bytes);
-    this.#unsized += bytes;
   }
 
   /** Writes all bytes. If the disk is full, frees space and tries once more. */
@@ -263,7 +259,7 @@ export class Spool implements BlobWriter {
   }
 
   async #discard(): Promise<void> {
-    this.#countUnsized(-this.#unsized);
+    this.#unsized?.end(false);
     this.#host.space.release(this.#reserved);
     this.#reserved = 0;
     const { path, calls } = this.#host;

@@ -1,6 +1,6 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
 
-/** Share of the budget up to which unfinished bodies without a length may evict other files. */
+/** Share of the budget up to which bodies without a length that arrive together may evict other files. */
 const UNSIZED_SHARE = 1 / 4;
 
 /** A part of the store that keeps files on a disk. */
@@ -9,6 +9,13 @@ export interface SpaceUser {
   bytes(): number;
   /** Frees `bytes`, or as much as possible, and returns how much that was. */
   free(bytes: number): Promise<number>;
+}
+
+/** Counts the bytes of one body without a length. */
+export interface UnsizedBody {
+  /** Throws `CONTENT_TOO_LARGE` if such bodies would evict beyond their share. */
+  add(bytes: number): void;
+  end(isKept: boolean): void;
 }
 
 interface Waiter extends PromiseWithResolvers<void> {
@@ -22,8 +29,8 @@ export class DiskSpace {
   readonly #waiters: Waiter[] = [];
   #reserved = 0;
   #awaited = 0;
-  /** Bytes of the unfinished bodies without a length. */
-  #unsized = 0;
+  /** Bytes of the bodies without a length: those that are arriving, and all that were ever finished. */
+  readonly #unsized = { arriving: 0, finished: 0 };
 
   constructor(budget: number) {
     this.budget = budget;
@@ -74,13 +81,30 @@ export class DiskSpace {
   }
 
   /**
-   * Counts more bytes of a body without a length, or with a negative number, its end. Throws `CONTENT_TOO_LARGE` if such
-   * bodies would evict beyond their share. One that exceeds the store would otherwise empty it, and still not fit.
+   * Begins a body without a length. With all that overlap it, it may fill the space that is free now, or else their share.
+   * One that exceeds the store would otherwise empty it, and still not fit. Space that is free later does not count,
+   * because the evictor frees it ahead of the writers.
    */
-  countUnsized(bytes: number): void {
-    if (bytes > Math.max(0, this.left) && this.#unsized + bytes > UNSIZED_SHARE * this.budget)
-      throw new PresageError('CONTENT_TOO_LARGE', 'a body without a length does not fit into the free space');
-    this.#unsized += bytes;
+  beginUnsized(): UnsizedBody {
+    const all = this.#unsized;
+    const most = all.finished + Math.max(this.left, UNSIZED_SHARE * this.budget);
+    let own = 0;
+    return {
+      add(bytes) {
+        if (all.finished + all.arriving + bytes > most)
+          throw new PresageError(
+            'CONTENT_TOO_LARGE',
+            'a body without a length does not fit into the free space',
+          );
+        all.arriving += bytes;
+        own += bytes;
+      },
+      end(isKept) {
+        all.arriving -= own;
+        if (isKept) all.finished += own;
+        own = 0;
+      },
+    };
   }
 
   /** Frees `bytes`, or as much as possible, and returns how much that was. Never throws. */
