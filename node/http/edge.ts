@@ -183,6 +183,7 @@ export class Edge {
       clock,
       metrics,
       memory,
+      memoryBytes: memory?.limit.max,
       isFront: (address) => clients.isFront(address),
       receive: (head, socket) => receive(parts, head, socket),
       handle: this.handle,

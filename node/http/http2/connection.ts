@@ -166,6 +166,8 @@ export class Http2Connection implements ServedConnection, StreamHost {
   }
 
   #afterRead(): void {
+    // A map that cancels its tiles goes on over a new connection. Only a client that ignores GOAWAY reaches the limit.
+    if (this.overhead.isNearLimit) this.retire();
     this.sender.flush();
     ensure(this.sender.backlog <= BACKLOG_MAX, ERROR.enhanceYourCalm, 'the client does not read');
     this.#streams.watchStalls();

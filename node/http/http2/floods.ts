@@ -17,9 +17,10 @@ const NETWORKS_MAX = 16_384;
 /** Maximum number of concurrent streams of a connection. */
 export const STREAMS_MAX = 128;
 
-export type Http2Limits = Readonly<Record<'streams' | 'overhead' | 'resets', Limit>>;
+export type Http2Limits = Readonly<Record<'streams' | 'overhead' | 'resets' | 'buffers', Limit>>;
 
-export const declareHttp2Limits = (metrics: Metrics): Http2Limits => ({
+export const declareHttp2Limits = (metrics: Metrics, bufferBytes: number): Http2Limits => ({
+  buffers: declareLimit(metrics, 'thread.buffers', { max: bufferBytes }),
   streams: declareLimit(metrics, 'connection.streams', { max: STREAMS_MAX }),
   overhead: declareLimit(metrics, 'connection.frames', { max: OVERHEAD.burst }),
   resets: declareLimit(metrics, 'client.resets', { max: RESETS.burst }),
@@ -27,6 +28,8 @@ export const declareHttp2Limits = (metrics: Metrics): Http2Limits => ({
 
 /** Limits the frames of a connection that cause work without serving a request. */
 export class Overhead {
+  /** Whether the connection should end while its client can still cancel the streams that are open or on their way. */
+  isNearLimit = false;
   readonly #clock: Clock;
   readonly #limit: Limit;
   readonly #bucket: TokenBucket;
@@ -53,7 +56,9 @@ export class Overhead {
   waste(): void {
     const now = this.#clock.monotonic();
     ensure(this.#bucket.take(now), ERROR.enhanceYourCalm, 'too many resets or control frames');
-    this.#limit.record(Math.round(OVERHEAD.burst - this.#bucket.available(now)));
+    const left = this.#bucket.available(now);
+    this.isNearLimit = left < 3 * STREAMS_MAX;
+    this.#limit.record(Math.round(OVERHEAD.burst - left));
   }
 }
 

@@ -1,26 +1,34 @@
 import { Readable } from 'node:stream';
+import type { Buffers } from './buffers.ts';
 import { DEFAULT_WINDOW } from './frames.ts';
 
 /** Window of a body that is being read, bytes. Until then, it has the default window. */
-const WINDOW = 256 * 1024;
-/** Number of unread pieces at which they are joined. Tiny frames would otherwise take a hundred times their size. */
-const PIECES_MAX = 64;
+const WINDOW = { least: 256 * 1024, most: 8 * 1024 * 1024 };
+/** Window that each byte earns when it is read. It grows faster than that of TCP, but not for a client that sends little. */
+const GROWTH = 16;
+/** Size up to which unread pieces are joined, bytes. Tiny frames would otherwise take a hundred times their size. */
+const JOINED_BYTES = 2 * 1024;
 
 /** The body of a request. Its flow-control window opens only as the body is read. */
 export class RequestBody extends Readable {
   /** Bytes that the client may send. */
   window = DEFAULT_WINDOW;
   isComplete = false;
+  readonly #buffers: Buffers;
   readonly #grant: (bytes: number) => void;
   /** Remaining bytes of Content-Length. */
   #left: number | undefined;
   #pieces: Uint8Array[] = [];
   #isWanted = false;
+  #readBytes = 0;
+  /** The part of the last window above `WINDOW.least`, which `#buffers` count. */
+  #borrowed = 0;
 
   /** @param grant sends WINDOW_UPDATE */
-  constructor(length: number | undefined, grant: (bytes: number) => void) {
+  constructor(length: number | undefined, buffers: Buffers, grant: (bytes: number) => void) {
     super({ highWaterMark: 0 });
     this.#left = length;
+    this.#buffers = buffers;
     this.#grant = grant;
   }
 
@@ -30,8 +38,10 @@ export class RequestBody extends Readable {
       this.#left -= content.length;
       if (this.#left < 0 || (isLast && this.#left > 0)) return false;
     }
-    if (content.length > 0) this.#pieces.push(new Uint8Array(content));
-    if (this.#pieces.length > PIECES_MAX) this.#pieces = [Buffer.concat(this.#pieces)];
+    const last = this.#pieces.at(-1);
+    if (last && last.length + content.length <= JOINED_BYTES)
+      this.#pieces.splice(-1, 1, new Uint8Array(Buffer.concat([last, content])));
+    else if (content.length > 0) this.#pieces.push(new Uint8Array(content));
     this.isComplete = isLast;
     if (this.#isWanted) this._read();
     return true;
@@ -40,11 +50,34 @@ export class RequestBody extends Readable {
   override _read(): void {
     const piece = this.#pieces.shift();
     this.#isWanted = !piece;
+    this.#readBytes += piece?.length ?? 0;
     if (piece) this.push(piece);
     else if (this.isComplete) this.push(null);
-    else if (this.window <= WINDOW / 2) {
-      this.#grant(WINDOW - this.window);
-      this.window = WINDOW;
-    }
+    else this.#reopen();
+  }
+
+  override _destroy(error: Error | null, done: (error: Error | null) => void): void {
+    this.#borrow(0);
+    done(error);
+  }
+
+  /** A window cannot be taken back, so each leaves half of the free memory to other streams. */
+  #reopen(): void {
+    const affordable = WINDOW.least + Math.floor((this.#borrowed + this.#buffers.freeBytes) / 2);
+    const wanted = Math.min(
+      GROWTH * this.#readBytes,
+      (this.#left ?? WINDOW.most) + WINDOW.least,
+      WINDOW.most,
+    );
+    const window = Math.max(WINDOW.least, Math.min(wanted, affordable));
+    if (window - this.window < WINDOW.least / 2) return;
+    this.#borrow(window - WINDOW.least);
+    this.#grant(window - this.window);
+    this.window = window;
+  }
+
+  #borrow(bytes: number): void {
+    this.#buffers.add(bytes - this.#borrowed);
+    this.#borrowed = bytes;
   }
 }

@@ -8,6 +8,7 @@ import { HEADER_BYTES_MAX, type HttpRequest, problemDetails, revealsProxy } from
 import { PreparedResponse } from '../messages/prepared-response.ts';
 import type { Refused, SlowPath } from '../messages/served-connection.ts';
 import type { Timeouts } from '../messages/timeouts.ts';
+import type { Buffers } from './buffers.ts';
 import { areRegular, readRequest, responseBlock } from './fields.ts';
 import type { Http2Limits, NetworkResets, Overhead } from './floods.ts';
 import {
@@ -35,8 +36,8 @@ import { Stream } from './stream.ts';
 /** Number of reset streams whose late frames are ignored. */
 const IGNORED_MAX = 256;
 /**
- * Size of unsent hits at which further requests wait, bytes. Their bodies stay in memory even if the cache evicts them,
- * and no quota counts them.
+ * Size of unsent hits at which further requests wait once the thread's `Buffers` are used up, bytes. Their bodies stay in
+ * memory even if the cache evicts them, and no quota counts them.
  */
 const UNSENT_HITS_MAX = 1024 * 1024;
 /** Each step of urgency adds room for the largest hit, so that a style sheet does not wait for images. */
@@ -56,6 +57,7 @@ export interface Http2Deps {
   readonly slowPath: Pick<SlowPath, 'handle'>;
   readonly timeouts: Timeouts;
   readonly limits: Http2Limits;
+  readonly buffers: Buffers;
   readonly resets: NetworkResets;
   /** Returns the client network of an address, or `undefined` if the address may stand for all clients. */
   readonly networkOf: (address: string) => string | undefined;
@@ -216,6 +218,7 @@ export class Http2Streams {
         timeouts.idle.reject();
         this.#reset(stream.id, ERROR.cancel);
       }
+      this.#serveDeferredSoon();
       this.watchStalls();
     });
   }
@@ -233,9 +236,10 @@ export class Http2Streams {
   }
 
   #accept(id: number, flags: number, length?: number): Stream {
-    const { limits } = this.#deps;
+    const { limits, buffers } = this.#deps;
     const stream = new Stream(id, this.#initialWindow);
-    if (!(flags & FLAG.endStream)) stream.body = new RequestBody(length, (bytes) => this.#grant(id, bytes));
+    if (!(flags & FLAG.endStream))
+      stream.body = new RequestBody(length, buffers, (bytes) => this.#grant(id, bytes));
     this.#open.set(id, stream);
     this.lastAccepted = id;
     limits.streams.record(this.size);
@@ -293,6 +297,8 @@ export class Http2Streams {
   }
 
   #hasRoomFor({ priority, isOverdue }: Stream): boolean {
+    // A client may read no body until it has all heads.
+    if (this.#deps.buffers.freeBytes > 0) return true;
     const steps = this.#host.sender.followsPriorities ? LEAST_URGENT - (isOverdue ? 0 : priority.urgency) : 0;
     return this.#unsentHitBytes < UNSENT_HITS_MAX + steps * UNSENT_HITS_STEP;
   }
@@ -328,6 +334,7 @@ export class Http2Streams {
     const { sender } = this.#host;
     stream.hitBytes = body?.length ?? 0;
     this.#unsentHitBytes += stream.hitBytes;
+    this.#deps.buffers.add(stream.hitBytes);
     sender.enqueue(stream, frameOf(TYPE.headers, body?.length ? 0 : FLAG.endStream, stream.id, headerBlock));
     if (body?.length) sender.enqueue(stream, frameOf(TYPE.data, FLAG.endStream, stream.id, body));
   }
@@ -388,6 +395,7 @@ export class Http2Streams {
     this.#open.delete(stream.id);
     this.#deferred.delete(stream);
     this.#unsentHitBytes -= stream.hitBytes;
+    this.#deps.buffers.add(-stream.hitBytes);
     this.#host.sender.discard(stream);
     stream.body?.destroy();
     stream.writer?.closed();

@@ -4,12 +4,15 @@ import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { isLocalhost, prefixOf, senderAddress } from '../../platform/address.ts';
 import { FastConnection, type FastConnectionDeps } from '../http1/fast-connection.ts';
 import { Pipeline, pipelinePlaces } from '../http1/pipelining.ts';
+import { Buffers } from '../http2/buffers.ts';
 import { Http2Connection } from '../http2/connection.ts';
 import { declareHttp2Limits, NetworkResets } from '../http2/floods.ts';
 import type { Http2Deps } from '../http2/streams.ts';
 import type { Receive } from '../messages/fast-request.ts';
 import type { Refused, ServedConnection, SlowPath } from '../messages/served-connection.ts';
 import { declareTimeouts } from '../messages/timeouts.ts';
+
+const BUFFERS_SHARE = 1 / 16;
 
 export interface FastPathDeps {
   readonly receive: Receive;
@@ -18,6 +21,8 @@ export interface FastPathDeps {
   readonly metrics: Metrics;
   readonly isFront: (address: string) => boolean;
   readonly refused: Refused;
+  /** The part of `memory.total` that belongs to this thread, bytes. */
+  readonly memoryBytes?: number | undefined;
 }
 
 /** Serves connections: answers hits with prepared responses, and passes everything else to the slow path. */
@@ -28,10 +33,10 @@ export class FastPath {
   /** @param clientTimeoutMs idle timeout of connections, real ms */
   constructor(
     clientTimeoutMs: number,
-    { receive, slowPath, clock, metrics, isFront, refused }: FastPathDeps,
+    { receive, slowPath, clock, metrics, isFront, refused, memoryBytes = 2 ** 29 }: FastPathDeps,
   ) {
     const timeouts = declareTimeouts(metrics, clientTimeoutMs);
-    const limits = declareHttp2Limits(metrics);
+    const limits = declareHttp2Limits(metrics, Math.ceil(BUFFERS_SHARE * memoryBytes));
     const networkOf = (address: string) =>
       isFront(address) || isLocalhost(senderAddress(address)) ? undefined : prefixOf(address);
     const places = pipelinePlaces();
@@ -50,6 +55,7 @@ export class FastPath {
       clock,
       refused,
       receive,
+      buffers: new Buffers(limits.buffers),
       resets: new NetworkResets(clock, limits.resets),
       networkOf,
       isFront,

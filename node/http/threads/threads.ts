@@ -64,6 +64,7 @@ export class HttpThreads implements ListenerGroup {
       pop,
       demand: { offsetMs: deps.demand.at(0), speed: deps.demand.speed },
       hasLeaseIssuer: deps.leaseIssuer !== undefined,
+      memoryBytes: deps.memory && deps.memory.limit.max / threads,
       formBytes,
       forms: formsMemory(Math.min(SHARED_FORMS_BYTES_MAX, threads * formBytes)),
       changes: changes.memory,

@@ -57,6 +57,8 @@ export interface WorkerSettings extends Pick<HitContext, 'options' | 'via' | 'po
   readonly hasLeaseIssuer: boolean;
   /** See `RequestLog`. */
   readonly keepsHeads: boolean;
+  /** See `FastPathDeps.memoryBytes`. */
+  readonly memoryBytes: number | undefined;
   /** Memory for `ThreadCache`. Blobs get half as much. */
   readonly copyBytes: number;
   /** Memory for the compressed bodies of one thread, and that through which they share them. */
@@ -188,6 +190,7 @@ export class HttpWorker {
       clock,
       metrics,
       memory: this.#memory,
+      memoryBytes: data.memoryBytes,
       shared: countsOf(data.connections, data.number),
       isFront: (address) => clients.isFront(address),
       // With a full log, clients wait for the main thread, so that no hit goes uncounted.

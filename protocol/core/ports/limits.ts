@@ -60,7 +60,7 @@ export const LIMITS = {
   'connection.frames': limit(
     'count',
     '1,000, then 30 per second',
-    'Resets, and control frames that no response explains, on one HTTP/2 connection. It is then closed.',
+    'Resets, and control frames that no response explains, on one HTTP/2 connection. Near the limit, it ends after its open responses. At the limit, it is closed at once.',
   ),
   'http.connections': limit(
     'count',
@@ -101,6 +101,11 @@ export const LIMITS = {
     'bytes',
     'a 32nd of `memory.total` for all threads',
     'Complete HTTP/2 responses from the main thread or the disk that clients have not read. The oldest are aborted.',
+  ),
+  'thread.buffers': limit(
+    'bytes',
+    'a 16th of `memory.total` for all threads',
+    'Windows of HTTP/2 uploads, and unsent HTTP/2 hits from memory. Beyond it, an upload sends 256 KiB per round trip, and requests wait on connections with over 1 MiB of unsent hits.',
   ),
   'client.connections': limit(
     'count',

@@ -21,7 +21,7 @@ import {
   SETTINGS,
   string,
 } from './raw-client.ts';
-import { IDLE_MS } from './site.ts';
+import { IDLE_MS, Site } from './site.ts';
 
 /** Repeats frames for the streams 3, 5 and so on. */
 const many = (frames: (id: number) => Buffer, length = 1_200) =>
@@ -111,7 +111,7 @@ describe('HTTP/2 floods', () => {
   });
 
   it('keeps few bodies for closed windows, and serves the other requests when they open', async () => {
-    const { client } = await connectTo();
+    const { client } = await connectTo(new Site(2 ** 20));
     await client
       .send(
         initialWindow(0),

@@ -16,7 +16,7 @@ import {
   type RawClient,
   u32,
 } from './raw-client.ts';
-import { bodyOf, FRONT, IDLE_MS } from './site.ts';
+import { bodyOf, FRONT, IDLE_MS, Site } from './site.ts';
 
 const OPEN = [grant(0, 1e9), initialWindow(MAX)];
 const EXCLUSIVE = 2 ** 31;
@@ -50,15 +50,9 @@ describe('HTTP/2 priorities', () => {
       ask(3, 'u=2'),
       ask(5, 'u=0', '/miss/40000'),
     ],
-    ['whole responses in order', [1, 3], ask(1, 'u=1', '/hit/200000'), ask(3, 'u=1')],
+    ['whole responses in order', [1, 3], ask(1, 'u=1', '/hit/120000'), ask(3, 'u=1')],
     ['whole responses before incremental ones', [3, 1], ask(1, 'u=0, i'), ask(3, 'u=0, i=?0')],
-    [
-      'incremental responses in long turns',
-      [1, 3, 5, 1],
-      ask(1, 'i', '/hit/200000'),
-      ask(3, 'i'),
-      ask(5, 'i'),
-    ],
+    ['incremental responses in long turns', [1, 3, 1], ask(1, 'i', '/hit/200000'), ask(3, 'i')],
     ['the default where Firefox omits the header', [5, 3, 1], ask(1, 'u=4'), get(3, '/hit'), ask(5, 'u=2')],
     [
       'the default for invalid values',
@@ -67,7 +61,7 @@ describe('HTTP/2 priorities', () => {
       ask(3, 'u=8'),
       ask(5, 'u=-1'),
       ask(7, 'u=0,,'),
-      ask(9, 'u="0"'),
+      ask(9, 'u="0"', '/hit'),
     ],
     ['a header of two lines', [3, 1], ask(1, 'u=2'), ask(3, 'u=1', '/hit', 'priority', 'i')],
     ['PRIORITY_UPDATE', [3, 1], get(1, '/hit'), get(3, '/hit'), priorityUpdate(3, 'u=1')],
@@ -94,7 +88,7 @@ describe('HTTP/2 priorities', () => {
   });
 
   it('lets no long download starve the others', async () => {
-    const client = await download([ask(1, 'u=0', '/miss/1500000'), ask(3, 'u=6'), ask(5, 'u=7')]);
+    const client = await download([ask(1, 'u=0', '/miss/300000'), ask(3, 'u=6'), ask(5, 'u=7')]);
     expect(client.frames.filter(endsStream).map(({ id }) => id)).toEqual([3, 5, 1]);
   });
 
@@ -129,7 +123,7 @@ describe('HTTP/2 priorities', () => {
   );
 
   it('serves an urgent hit while others wait for memory, but keeps a limit', async () => {
-    const { client } = await connectTo();
+    const { client } = await connectTo(new Site(2 ** 20));
     const many = (first: number, priority: string) =>
       Array.from({ length: 20 }, (_, n) => ask(first + 2 * n, priority, '/hit/250000'));
     await client

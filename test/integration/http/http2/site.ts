@@ -23,7 +23,7 @@ export class Site {
   /** Number of those whose response is still open. */
   open = 0;
 
-  constructor() {
+  constructor(memoryBytes?: number) {
     const { clock, metrics } = this;
     const refused = (code: string) => metrics.count(code);
     this.slowPath = new NodeServer(IDLE_MS, { metrics, refused, handle: this.#handle });
@@ -31,6 +31,7 @@ export class Site {
       clock,
       metrics,
       refused,
+      memoryBytes,
       slowPath: this.slowPath,
       isFront: (address) => address === FRONT,
       receive: (request) => {
