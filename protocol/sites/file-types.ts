@@ -1,6 +1,8 @@
 // What the extension of a URL suggests about its content. This is a guess, because a program can answer under any name.
 
 export type FileTrait =
+  /** An archive or a compressed file, which clients save or unpack by its name. */
+  | 'archive'
   /** A browser loads it for a page, or shows it in place of one. */
   | 'asset'
   /** A bundler writes it, with a hash or a version in its URL. */
@@ -79,9 +81,10 @@ const TABLE: readonly (readonly [extensions: string, kind: Kind, ...traits: File
   ['ts', 'video', 'streamed'],
   ['m4a m4v aac vtt', 'other', 'streamed'],
 
-  ['zip gz tgz xz zst deb rpm iso', 'archive'],
-  ['7z apk appimage bz2 conda crate dmg exe gem jar msi nupkg pkg rar whl', 'other'],
-  ['bin flac glb img mkv opus pak qcow2 tar', 'other'],
+  ['zip gz tgz xz zst deb rpm iso', 'archive', 'archive'],
+  ['7z bgz bz2 emz gzip lz4 lzma rar svgz tar taz tbz2 txz', 'other', 'archive'],
+  ['apk conda crate gem jar nupkg whl', 'other', 'archive'],
+  ['appimage bin dmg exe flac glb img mkv msi opus pak pkg qcow2', 'other'],
   ['xml', 'data', 'text'],
   ['json txt csv', 'data'],
 ];

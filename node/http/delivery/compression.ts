@@ -1,3 +1,4 @@
+import { hasFileTrait } from '../../../protocol/sites/file-types.ts';
 import type { ResolvedRequest } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
@@ -16,7 +17,7 @@ import type { Encodings } from './encodings.ts';
 export function formOf(requested: ResolvedRequest, response: StoredResponse | Reply): Form | undefined {
   const { request, resolved } = requested;
   const { settings } = resolved.effectiveRules;
-  if (!settings.compress) return undefined;
+  if (!settings.compress || hasFileTrait(resolved.key, 'archive')) return undefined;
   const names = 'replica' in response ? sharedNamesOf(response) : arrivingNamesOf(response);
   if (!names) return undefined;
   const { lines, coding } = request;
@@ -64,6 +65,7 @@ export function prepareForm(
 ): void {
   const { replica, coding, isReusable } = stored;
   const form = preferredCoding(accepted, CODINGS);
+  if (hasFileTrait(replica.key, 'archive')) return;
   if (!form || form === coding || !isReusable || !sharedNamesOf(stored)) return;
   encodings.prepare(
     { body: { size: replica.size, read: () => context.read(replica) }, coding, stored },

@@ -1,3 +1,4 @@
+import { extensionPattern } from '../../../protocol/sites/file-types.ts';
 import { Directives } from './directives.ts';
 import { codingOf, type Fields, firstOf, linesOf } from './fields.ts';
 import { varyNames } from './vary.ts';
@@ -22,6 +23,7 @@ const TEXT_TYPES = [
 const TEXT = new RegExp(`^(?:${TEXT_TYPES.join('|')})\\s*(?:;|$)`, 'i');
 /** Fields with which a client checks the very bytes that the origin sent. */
 const DIGEST = /^(?:(?:content-|repr-|docker-content-)?digest|content-md5|x-amz-checksum-.*|signature)$/;
+const ARCHIVE_NAME = new RegExp(`${extensionPattern('archive')}\\s*(?:[";]|$)`, 'i');
 /** Fields that hold only for the origin's bytes. A client must not resume another form with a range of those. */
 const OF_BYTES = new Set(['accept-ranges', 'content-encoding', 'content-length']);
 
@@ -34,6 +36,7 @@ export const isTransformable = (fields: Fields, size = 0): boolean =>
 
 const forbidsTransform = (fields: Fields): boolean =>
   fields.some(([name]) => DIGEST.test(name)) ||
+  ARCHIVE_NAME.test(firstOf(fields, 'content-disposition') ?? '') ||
   new Directives(linesOf(fields, 'cache-control')).has('no-transform');
 
 /** Whether a complete response has no coding, gains from one, and allows it. */

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { brotliDecompressSync, createGunzip, gunzipSync, zstdDecompressSync } from 'node:zlib';
+import { brotliDecompressSync, createGunzip, gunzipSync, gzipSync, zstdDecompressSync } from 'node:zlib';
 import { request } from 'undici';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Memory } from '../../../node/platform/memory.ts';
@@ -54,6 +54,23 @@ async function start(handler = giving(), setting: Partial<EdgeSetting> = {}) {
 }
 
 describe('Compression', () => {
+  it.each([0, 1])('keeps the gzip of an archive, with %i threads', async (threads) => {
+    const { get } = await start(
+      ({ url }, response) => {
+        if (url === '/export') response.setHeader('content-disposition', 'attachment; filename="a.csv.gz"');
+        response.writeHead(200, { ...STORED, 'content-encoding': 'gzip' }).end(gzipSync(PAGE));
+      },
+      { threads },
+    );
+    const codingOf = async (path: string) =>
+      (await get({ 'accept-encoding': 'gzip, br' }, 'GET', path)).coding;
+    for (let round = 0; round < 3; round++) {
+      for (const path of ['/a.csv.gz', '/A.TGZ?v=1', '/a.svgz', '/export'])
+        expect(await codingOf(path), path).toBe('gzip');
+      await expect.poll(() => codingOf(`/${round}.csv`)).toBe('br');
+    }
+  });
+
   it.each(['br', 'zstd', 'gzip'])(
     'encodes a miss, and then the stored body once, with %s',
     async (coding) => {
