@@ -38,7 +38,9 @@ function sharedKey({ request, resolved }: Admitted): Key16 | undefined {
 }
 
 /** The part of the context that exchanges need. Each HTTP thread has its own. */
-export interface ExchangeContext extends Pick<EdgeContext, 'options'> {
+export interface ExchangeContext
+  extends Pick<EdgeContext, 'options'>,
+    Partial<Pick<EdgeContext, 'hintedAt'>> {
   readonly limits: Pick<EdgeContext['limits'], 'head'>;
   readonly deps: QuotaDeps & Pick<EdgeContext['deps'], 'demand' | 'leaseIssuer'>;
 }
@@ -113,7 +115,7 @@ export class Exchanges {
     startedAt: number,
   ): OpenExchange {
     const { kind, client, request, resolved, bypass, action, signIn } = admitted;
-    const { limits, deps } = this.#context;
+    const { limits, deps, hintedAt } = this.#context;
     limits.head.record(request.target.length + totalLength(request.raw));
     const exchange: OpenExchange = {
       kind,
@@ -127,6 +129,7 @@ export class Exchanges {
       hasBody: hasBody(message),
       pipeBody: (destination) => void message.pipe?.(destination),
       interim(status, fields) {
+        if (status === 103) hintedAt?.set(resolved.key16, deps.demand.now());
         // nginx, Varnish and Traffic Server can take 102 or 103 for the final response.
         if (status === 100 || !request.isFromFront) sendInterim(response, status, fields);
       },

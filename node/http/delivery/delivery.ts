@@ -91,7 +91,7 @@ export class Delivery {
     to: Recipient & { readonly signIn?: SignIn | undefined } = {},
   ): Promise<Sent | Unsent> {
     const { clock, uplink, clientTimeoutMs } = this.#deps;
-    const mayOverflow = to.resolved?.effectiveRules.settings.overflow;
+    const mayOverflow = Boolean(to.resolved?.effectiveRules.settings.overflow);
     const skipped = response.begun?.sentBytes ?? 0;
     const reply = withErrorPage(
       this.#shaped(skipped > 0 ? skipping(chosen, skipped) : chosen, to),
@@ -255,7 +255,8 @@ export function sendInterim(response: HttpResponse, status: number, headers: Fie
     if (status === 100) response.writeContinue?.();
     else if (status === 102) response.writeProcessing();
     else if (status === 103) {
-      const hints = groupByName(headers);
+      // Browsers read no other fields, and one such as Content-Length makes curl lose the final response.
+      const hints = groupByName(headers.filter(([name]) => /^link$|-policy(?:-report-only)?$/.test(name)));
       if (hints.link !== undefined) response.writeEarlyHints(hints);
     }
   } catch {

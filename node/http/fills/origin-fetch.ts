@@ -44,7 +44,7 @@ export interface Sending
 
 /** Sends a fill or a pass from this PoP to the origin, with further `fields`, and measures it. Throws `ORIGIN_*`. */
 export async function fetchDirectly(
-  { deps }: EdgeContext,
+  { deps, hintedAt }: EdgeContext,
   request: UpstreamRequest,
   fields: Fields,
   how: Sending,
@@ -69,7 +69,10 @@ export async function fetchDirectly(
       onLate: how.onLate,
       signal: how.signal,
       queued: how.queued,
-      interim: how.interim,
+      interim(status, hints) {
+        if (status === 103) hintedAt.set(resolved.key16, demand.now());
+        how.interim?.(status, hints);
+      },
     });
     const ms = clock.monotonic() - startedAt;
     // A refusal comes quickly, and would make the refused PoP the nearest.

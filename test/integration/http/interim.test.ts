@@ -14,7 +14,11 @@ afterEach(async () => {
 async function start(cacheControl: string, site = {}, threads = 0, trusted: string[] = []) {
   origin = await startOrigin((_message, response) => {
     response.writeProcessing();
-    response.writeEarlyHints({ link: '</style.css>; rel=preload; as=style', 'x-hint': 'one' });
+    response.writeEarlyHints({
+      link: '</style.css>; rel=preload; as=style',
+      'referrer-policy': 'origin',
+      'content-length': '0',
+    });
     response.writeHead(200, { 'cache-control': cacheControl, etag: '"1"', 'content-length': 2 }).end('ok');
   });
   under = await startEdge({ origin: origin.url, site, threads, options: { trusted } });
@@ -35,8 +39,9 @@ describe('Interim responses', () => {
     const get = () => rawExchange(under.port, 'GET /a HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n', 150);
     const first = await get();
     expect(statusesOf(first)).toEqual([102, 103, 200]);
-    expect(first).toContain('x-hint: one');
-    expect(first.slice(first.indexOf('HTTP/1.1 200'))).not.toContain('x-hint');
+    expect(first).toContain('referrer-policy: origin');
+    expect(first).not.toContain('content-length: 0');
+    expect(first.slice(first.indexOf('HTTP/1.1 200'))).not.toContain('referrer-policy');
     expect(statusesOf(await get())).toEqual([200]);
   });
 

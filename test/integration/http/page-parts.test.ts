@@ -52,7 +52,7 @@ async function start(setting: Partial<EdgeSetting> = {}, control = 'max-age=60')
     await under.close();
     await origin.close();
   });
-  /** Returns the Link of the 103. */
+  /** Returns the Link of the first 103. */
   async function get(path: string, headers: object = {}) {
     let link: unknown;
     const stream = session.request({
@@ -61,12 +61,12 @@ async function start(setting: Partial<EdgeSetting> = {}, control = 'max-age=60')
       'accept-encoding': 'gzip',
       ...headers,
     });
-    await text(stream.on('headers', (interim) => ({ link } = interim)));
+    await text(stream.on('headers', (interim) => (link ??= interim.link)));
     await under.edge.fills.written();
     return link;
   }
   const paths = () => ordered.map(({ key }) => key.replace('www.example', ''));
-  return { under, get, ordered, paths, finish: rest.resolve };
+  return { origin, under, get, ordered, paths, finish: rest.resolve };
 }
 
 describe('The parts of a page', () => {
@@ -112,6 +112,48 @@ describe('Early hints', () => {
       expect(await get('/', headers)).toBe(HINTS);
     expect(await get('/')).toBeUndefined();
     expect(await get('/', { ...NAVIGATION, cookie: 'banned=1' })).toBeUndefined();
+  });
+
+  it.each([0, 1])('leave the first 103 to an origin that sends one, with %i threads', async (threads) => {
+    const { get, origin } = await start({ threads });
+    const { handler } = origin;
+    const link = '</own.css>; rel=preload; as=style';
+    origin.handler = (request, response, seen) => {
+      if (request.url === '/' || request.headers.cookie) response.writeEarlyHints({ link });
+      return handler(request, response, seen);
+    };
+    for (const path of ['/', '/other', '/a.js']) await get(path);
+    expect(await get('/', MEMBER)).toBe(link);
+    expect(await get('/other', NAVIGATION)).toContain('/a.js');
+    await get('/other', MEMBER);
+    expect(await get('/other', MEMBER)).toBe(link);
+  });
+
+  it('name only what stays fresh in a browser, however long its URL is', async () => {
+    const rules = [{ name: 'ruled', path: ['/ruled.js'], responseHeaders: { 'Cache-Control': 'no-cache' } }];
+    const { get, origin } = await start({ site: { rules } });
+    const long = `/${'a'.repeat(432)}.js`;
+    const scripts: Record<string, Record<string, string>> = {
+      '/shared.js': { 'cache-control': 'max-age=0, s-maxage=600' },
+      '/unstated.js': { 'cache-control': 's-maxage=600' },
+      '/aged.js': { 'cache-control': 'max-age=60, s-maxage=600', age: '90' },
+      '/targeted.js': { 'cache-control': 'no-cache', 'cdn-cache-control': 'max-age=600' },
+      '/ruled.js': {},
+      '/old.js': { 'cache-control': 's-maxage=600', 'last-modified': new Date(1e12).toUTCString() },
+      [long]: {},
+    };
+    const paths = Object.keys(scripts);
+    origin.handler = ({ url = '' }, response) =>
+      void response
+        .writeHead(200, {
+          'cache-control': 'max-age=600',
+          ...(scripts[url] ?? { 'content-type': 'text/html' }),
+        })
+        .end(paths.map((path) => `<script src=${path}></script>`).join(''));
+    for (const path of ['/', ...paths]) await get(path);
+    await expect
+      .poll(async () => String(await get('/', NAVIGATION)).match(/\/\w+\.js/g))
+      .toEqual(['/old.js', long]);
   });
 
   it('end with the lifetime of that page', async () => {
