@@ -71,7 +71,7 @@ export class MemoryHits {
     if (!short && (!body || body.length > PIECE_BYTES)) return undefined;
     const bytes = body?.length ?? 0;
     const { overflow } = requested.resolved.effectiveRules.settings;
-    const isPaced = uplink.paces(bytes, overflow);
+    const isPaced = uplink.paces(bytes, Boolean(overflow));
     if (isPaced && (!uplink.hasRoom(bytes, startedAt) || (overflow && uplink.isFull(startedAt))))
       return undefined;
     if (this.#picker.takes(requested, stored, startedAt)) return undefined;

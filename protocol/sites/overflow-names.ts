@@ -43,4 +43,4 @@ export function originalHost(
 export const overflowWildcard = (zone: string): string => `*.r.${zone.replace(/\.$/, '').toLowerCase()}`;
 
 export const usesOverflow = (site: Pick<Site, 'rules' | 'preset'>): boolean =>
-  rulesOf(site).some((rule) => rule.overflow === true);
+  rulesOf(site).some((rule) => rule.overflow);

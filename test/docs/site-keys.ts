@@ -67,7 +67,7 @@ const SETTING: Meanings<typeof SETTINGS> = {
   stripCookies:
     '`true` says that cookies do not matter for these paths, so already the first request [goes without them](origin-traffic.md#requests-with-cookies). Those in `key.cookies` stay.',
   overflow:
-    '`true` lets a PoP whose link is full [redirect segments and downloads](../guides/fronts.md#a-full-link) to another PoP.',
+    '`true` lets a PoP whose link is full [redirect browsers and players](../guides/fronts.md#a-full-link) to another PoP. `"downloads"` also redirects the downloads of other programs.',
   keepRemoved:
     'How long a file is [served after the origin has lost it](../guides/presets.md#deploy-without-breaking-open-pages). By default `"1d"` for scripts, style sheets and fonts with `Cache-Control: immutable`.',
   staleIfError:

@@ -2,7 +2,7 @@ import { PART_BYTES_MIN } from '../../../protocol/routing/uplink.ts';
 import { hasFileTrait } from '../../../protocol/sites/file-types.ts';
 import { hostName } from '../../../protocol/sites/key.ts';
 import type { Admitted } from '../admission/exchange.ts';
-import { type EdgeRequest, isPrivate } from '../admission/request.ts';
+import { type EdgeRequest, isPrivate, type Resolved } from '../admission/request.ts';
 import type { EdgeContext, HitContext } from '../cache/context.ts';
 import { ownReply, type Reply } from '../cache/reply.ts';
 import { headerOf } from '../messages/messages.ts';
@@ -25,6 +25,11 @@ const CHANGING_HEADER = /^!?(?:cookie|host|origin|referer|sec-fetch)/i;
 const PLAIN_HEADER =
   /^(?::.*|sec-.*|accept(?:-encoding|-language)?|connection|cookie|dnt|host|origin|priority|range|referer|save-data|te|user-agent)$/i;
 const PLAIN_RANGE = /^bytes=\d+-\d*$/;
+/** A response with a policy belongs to a site whose pages have one too, and that may forbid the other host. */
+const KEEPING_FIELD = /^(?:set-cookie|content-security-policy(?:-report-only)?)$/;
+const NUMBERED_TS = /^[^?]*\/(?=[^/?]*\d)[^/?]*\.ts(?:\?|$)/;
+/** Six seconds at over 20 Mbit/s, bytes. A larger file may be a recording. */
+const SEGMENT_BYTES_MAX = 16 * 1024 * 1024;
 
 /** Returns the bytes that a redirect would take off the link, or 0 if the reply is to be sent here. */
 export function overflowingBytes(
@@ -33,7 +38,8 @@ export function overflowingBytes(
   reply: Reply,
 ): number {
   const { request, resolved } = admitted;
-  if (!resolved.effectiveRules.settings.overflow || !uplink.isFull(deps.clock.monotonic())) return 0;
+  const { overflow } = resolved.effectiveRules.settings;
+  if (!overflow || !uplink.isFull(deps.clock.monotonic())) return 0;
   const { status, source, body, file } = reply;
   // A request that has reached the origin must not do so again from another PoP.
   const isShared = source.isReusable && (source.kind === 'hit' || source.isCollapsed);
@@ -42,7 +48,11 @@ export function overflowingBytes(
   const fields = withCors(withChanges(reply.fields, changes), resolved, request);
   if (hasFileTrait(resolved.path, 'playlist') || LINKING_TYPE.test(firstOf(fields, 'content-type') ?? ''))
     return 0;
-  if (firstOf(fields, 'set-cookie') !== undefined || !canFollow(request, fields)) return 0;
+  if (fields.some(([name]) => KEEPING_FIELD.test(name)) || !canFollow(request, fields)) return 0;
+  // Browsers and players follow redirects. `curl -fO` saves an empty file, and reports success.
+  const follows =
+    overflow === 'downloads' || isBrowser(request) || isCertainSegment(resolved, fields, (file ?? body).size);
+  if (!follows) return 0;
   const whole = { ...reply, status: 200, body: { size: (file ?? body).size, read: body.read } };
   const { size = 0 } = narrowed(whole, request, deps.clock.now()).body;
   return size > PART_BYTES_MIN ? size : 0;
@@ -60,6 +70,16 @@ export function overflowReply(context: EdgeContext, admitted: Admitted, reply: R
     ['access-control-allow-origin', '*'],
   ] as const;
   return ownReply({ status: 307, fields }, { kind: 'none', isOverflow: true });
+}
+
+const isBrowser = ({ head }: Pick<EdgeRequest, 'head'>): boolean =>
+  headerOf(head, 'user-agent')?.startsWith('Mozilla/') === true;
+
+/** TypeScript and recordings also end with `.ts`, and an `.mp4` may be a whole film. */
+function isCertainSegment({ path, site }: Resolved, fields: Fields, size = 0): boolean {
+  if (/^attachment\b/i.test(firstOf(fields, 'content-disposition') ?? '')) return false;
+  const isVideo = site.preset?.name === 'hls' || /^video\//i.test(firstOf(fields, 'content-type') ?? '');
+  return size <= SEGMENT_BYTES_MAX && (hasFileTrait(path, 'fragment') || (isVideo && NUMBERED_TS.test(path)));
 }
 
 /** Whether a request loses nothing that matters on its way to another host. */
@@ -84,7 +104,7 @@ function mayMove({ request, resolved }: Admitted): boolean {
  */
 function canFollow({ head, range }: EdgeRequest, fields: Fields): boolean {
   const hasOrigin = headerOf(head, 'origin') !== undefined;
-  if (!hasOrigin && !headerOf(head, 'user-agent')?.startsWith('Mozilla/')) return true;
+  if (!hasOrigin && !isBrowser({ head })) return true;
   // Browsers state the mode only over TLS.
   const mode = headerOf(head, 'sec-fetch-mode') ?? (hasOrigin ? 'cors' : undefined);
   if (mode === 'navigate') return headerOf(head, 'sec-fetch-dest') === 'document';

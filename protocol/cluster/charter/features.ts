@@ -177,6 +177,7 @@ const FEATURES: readonly CharterFeature[] = [
   ruleFeature('requestHeaders.via', ({ requestHeaders }) =>
     Object.keys(requestHeaders ?? {}).some((name) => name.toLowerCase() === 'via'),
   ),
+  ruleFeature('overflow.downloads', ({ overflow }) => overflow === 'downloads'),
 ];
 
 /** Names of the features that this release can read. */

@@ -240,7 +240,7 @@ export const SETTINGS = {
   body: setting(page, { isPerRequest: true, belongsTo: 'respond' }),
   errorPages: setting(errorPages, { isTable: true }),
   cors: setting(cors),
-  overflow: setting(v.boolean()),
+  overflow: setting(v.union([v.boolean(), v.literal('downloads')], 'expected true, false or "downloads"')),
 };
 
 export type SettingName = keyof typeof SETTINGS;

@@ -15,6 +15,10 @@ const BODY = randomBytes(100_000);
 const SCRIPT = { 'user-agent': 'Mozilla/5.0', 'sec-fetch-mode': 'cors' };
 const FIELDS: Record<string, Headers> = {
   '/page': { 'content-type': 'text/html; charset=utf-8' },
+  '/live/7.ts': { 'content-type': 'video/mp2t' },
+  '/live/film.ts': { 'content-type': 'video/mp2t' },
+  '/live/saved.m4s': { 'content-disposition': 'attachment' },
+  '/live/policy.m4s': { 'content-security-policy': "default-src 'self'" },
   '/private': { 'cache-control': 'private' },
 };
 
@@ -36,7 +40,8 @@ beforeAll(async () => {
     { path: ['/cors'], cors: { origins: ['*'] } },
     { path: ['/stripped', '/gate'], stripCookies: true },
     { path: ['/gate'], cookie: ['!member'], respond: 403 },
-    { overflow: true, responseHeaders: { 'Cache-Control': 'max-age=60' } },
+    { path: ['/live/*'], overflow: true, cors: { origins: ['*'] } },
+    { overflow: 'downloads', responseHeaders: { 'Cache-Control': 'max-age=60' } },
   ];
   const { secret, accessKeys, ...site } = readSite({
     id: 'live',
@@ -114,6 +119,16 @@ it.each<[number, string, Headers]>([
   [200, '/page', {}],
   [200, '/private', {}],
   [200, '/off', {}],
+  [307, '/live/7.m4s', {}],
+  [307, '/live/7.ts', {}],
+  [307, '/live/7.mp4', SCRIPT],
+  [200, '/live/7.mp4', {}],
+  [200, '/live/a.zip', { origin: 'http://a.test' }],
+  [200, '/live/a.zip?7.m4s', {}],
+  [200, '/live/es5.ts', {}],
+  [200, '/live/film.ts', {}],
+  [200, '/live/saved.m4s', {}],
+  [200, '/live/policy.m4s', SCRIPT],
 ])('on a full link, answers %i for %s with %j', async (status, path, headers) => {
   await get(path);
   await get(path, headers);
