@@ -1,5 +1,4 @@
-import { readdirSync, readFileSync } from 'node:fs';
-import { resolve } from 'node:path';
+import { readFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import { dataPath } from './data-sets.ts';
 
@@ -33,7 +32,7 @@ export function m4Hourly(): Sample[] | undefined {
 const NASA_AUGUST = 2_381_544;
 
 /** Requests per second in the NASA log, for July and for August 1995. */
-export function nasaSeconds(): Uint16Array[] | undefined {
+function nasaSeconds(): Uint16Array[] | undefined {
   const path = dataPath('nasa-http-1995-rates-per-second.txt.gz');
   if (path === undefined) return undefined;
   const all = Uint16Array.from(gunzipSync(readFileSync(path)).toString('latin1').trim().split(/\s+/), Number);
@@ -55,22 +54,6 @@ export const nasaHourly = (): Sample[] | undefined =>
     seasons: [24, 168],
   }));
 
-/** Series of the Numenta Anomaly Benchmark at their original step: 5 minutes, or 30 for taxi rides. */
-export function nabCounts(): Sample[] | undefined {
-  const folder = dataPath('nab');
-  if (folder === undefined) return undefined;
-  return readdirSync(folder)
-    .filter((name) => name.endsWith('.csv'))
-    .map((name) => {
-      const taxi = name.includes('taxi');
-      return {
-        id: name.replace('.csv', ''),
-        values: Float64Array.from(rows(resolve(folder, name)), (row) => Number(row.split(',')[1])),
-        seasons: taxi ? [48, 336] : [288, 2016],
-      };
-    });
-}
-
 const SHOP_START = Date.UTC(2008, 3, 1);
 
 /** Daily requests of a shop, one series for each pair of product page and country that occurs. */
@@ -90,21 +73,4 @@ export function shopCounts(): Sample[] | undefined {
     series.set(id, values);
   }
   return [...series].map(([id, values]) => ({ id, values, seasons: [7] }));
-}
-
-/** Labeled anomaly windows of a Numenta series, as index ranges. */
-export function nabWindows(id: string): [from: number, to: number][] {
-  const path = dataPath('nab/combined_windows.json');
-  const csv = dataPath(`nab/${id}.csv`);
-  if (path === undefined || csv === undefined) return [];
-  const windows: Record<string, [string, string][]> = JSON.parse(readFileSync(path, 'utf8'));
-  const key = Object.keys(windows).find((name) => name.endsWith(`/${id}.csv`));
-  const times = rows(csv).map((row) => Date.parse(`${row.split(',')[0]?.replace(' ', 'T')}Z`));
-  return (key === undefined ? [] : (windows[key] ?? [])).map(([from, to]) => {
-    const at = (text: string) => {
-      const index = times.findIndex((time) => time >= Date.parse(`${text.replace(' ', 'T')}Z`));
-      return index < 0 ? times.length : index;
-    };
-    return [at(from), at(to)];
-  });
 }

@@ -1,6 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
 import { HEAD_BYTES } from '../../protocol/core/slices.ts';
+import { until } from '../e2e/daemon.ts';
+import { MIB } from '../support/file-origin.ts';
 import {
   download,
   HOST,
@@ -9,9 +11,7 @@ import {
   tagOf,
   untilStored,
   withCluster,
-} from '../bench/slices/cluster.ts';
-import { until } from '../e2e/daemon.ts';
-import { MIB } from '../support/file-origin.ts';
+} from './video-cluster.ts';
 
 /** A site that excludes a PoP makes the others suspicious of its offers for blobs that they already have. */
 const CLOSED_SITE =

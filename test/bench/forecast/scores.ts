@@ -90,29 +90,3 @@ export function poissonDeviance(
   }
   return sum / actual.length;
 }
-
-/** Returns P(Y < y) and P(Y ≤ y) for a negative binomial count, or a Poisson count if variance ≤ mean. */
-export function countProbabilities(y: number, mean: number, variance: number): [below: number, upTo: number] {
-  if (!(mean > 0)) return [y > 0 ? 1 : 0, 1];
-  const excess = Math.max(0, variance - mean) / (mean * mean);
-  const shape = excess < 1e-9 ? Number.POSITIVE_INFINITY : 1 / excess;
-  const success = excess < 1e-9 ? 0 : mean / (mean + shape);
-  let probability = excess < 1e-9 ? Math.exp(-mean) : Math.exp(shape * Math.log1p(-success));
-  let below = 0;
-  for (let k = 1; k <= y; k++) {
-    below += probability;
-    probability *= excess < 1e-9 ? mean / k : (success * (shape + k - 1)) / k;
-  }
-  return [Math.min(1, below), Math.min(1, below + probability)];
-}
-
-/**
- * Returns the share of a count's probability mass that lies between two quantile levels: the nonrandomized probability
- * integral transform (Czado, Gneiting and Held 2009). Unlike plain coverage of an integer interval, its mean is `to -
- * from` for calibrated forecasts.
- */
-export function spreadCoverage([below, upTo]: readonly [number, number], from: number, to: number): number {
-  const step = upTo - below;
-  if (step <= 0) return below >= from && below <= to ? 1 : 0;
-  return Math.max(0, Math.min(upTo, to) - Math.max(below, from)) / step;
-}

@@ -12,9 +12,7 @@ import {
 } from '../http-servers.ts';
 import { say } from '../processes.ts';
 import { median, spread } from '../statistics.ts';
-import { measureScaling } from '../threads/scaling.ts';
 import { CASES, type Case } from './cases.ts';
-import { underFlood } from './flood.ts';
 
 /** Number of runs per server and case. Servers alternate, so that other load affects all of them alike. */
 const ROUNDS = Number(process.env.HTTP_ROUNDS ?? 5);
@@ -52,11 +50,9 @@ interface Measured {
 
 /**
  * Repeats one request, and measures the daemon, nginx and Varnish in front of the same origin.
- * The edge alone and Node's
- * own HTTP server are further baselines. Finally, clients verify the daemon's responses during a flood of malformed
- * requests.
+ * The edge alone and Node's own HTTP server are further baselines.
  *
- * `HTTP_CASES` selects cases by parts of their names, and `flood` or `threads`. `HTTP_ROUNDS` sets the number of runs.
+ * `HTTP_CASES` selects cases by parts of their names. `HTTP_ROUNDS` sets the number of runs.
  * `HTTP_PRESET` adds a daemon with this preset.
  * Needs Debian's nginx-light, varnish, wrk and nghttp2-client.
  */
@@ -102,9 +98,6 @@ export async function measureRepeated(directory: string) {
       cases.push({ ...measured, ...(await atHalfLoad(each, servers, measured.rate, directory)) });
       if (bare) await stop(bare);
     }
-    const flood =
-      !wanted || wanted.includes('flood') ? await underFlood((await plain()).ours.url) : undefined;
-    const [twoThreadsToOne] = !wanted || wanted.includes('threads') ? await measureScaling(['https']) : [];
     const [first] = cases;
     if (!first) throw new Error(`no case is named ${wanted}`);
     return {
@@ -116,8 +109,6 @@ export async function measureRepeated(directory: string) {
       runs: first.runs.ours ?? [],
       bareNodeHttp: first.rate.bare,
       cases,
-      twoThreadsToOne,
-      ...(flood && { flood }),
       rssMiB: first.rssMiB,
       against: 'nginx with proxy_cache',
     };

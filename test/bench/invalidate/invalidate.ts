@@ -12,7 +12,7 @@ import type { Purged } from './pops.ts';
  *
  * Clusters of 8, 30 and 60 PoPs use real libp2p and LevelDB with fsync, behind proxies that add delay. They share this
  * machine, so the results include the CPU and disk time of all PoPs. A cluster of 300 PoPs is simulated on virtual time
- * with measured worldwide delays (see `../scale.ts`).
+ * with measured worldwide delays.
  */
 
 /**

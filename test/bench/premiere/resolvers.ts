@@ -2,10 +2,10 @@ import { Resolver } from 'node:dns/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { until } from '../../e2e/daemon.ts';
+import { startUnbound } from '../../support/unbound.ts';
 import { clientAddress } from '../race/loads/load.ts';
 import { addressOf } from '../race/network/ports.ts';
 import { ALL_POPS } from '../race/worlds.ts';
-import { startUnbound } from '../unbound.ts';
 import { LIVE } from './program.ts';
 import { SITES, type Site, zoneOf } from './site.ts';
 

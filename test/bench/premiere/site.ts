@@ -1,6 +1,6 @@
 // A publisher with articles, an archive of thumbnails, clips and a live stream.
 import { bodyOf as noiseOf, sizeOf } from '../race/loads/load.ts';
-import type { Stock } from '../size/prefill.ts';
+import type { Stock } from './prefill.ts';
 import { CLIP, LIVE } from './program.ts';
 
 export const SITES = ['www', 'video', 'live'] as const;

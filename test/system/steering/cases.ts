@@ -10,7 +10,6 @@ import { until } from '../../e2e/daemon.ts';
 import { addressesFor } from '../../e2e/dns/resolver.ts';
 import { presage } from '../../support/command.ts';
 import {
-  GDNSD,
   get,
   type Lab,
   lookUp,
@@ -56,22 +55,15 @@ async function stagger(): Promise<void> {
   for (let turn = 0; turn < 61; turn += 1) await Promise.all([resolve(turn), sleep(500)]);
 }
 
-/** Measures when new lookups avoid the first PoP, and when a client that has just looked it up fails for the last time, s. */
-async function failOver(fault: string, zone: string, server: string, begun: Promise<unknown>) {
-  const name = `${fault}.${zone}`;
-  await Promise.all([lookUp(UNBOUND, name), begun]);
-  const start = performance.now();
-  let failedFor = 0;
-  const stop = repeat(1, async (turn) => {
-    const at = secondsSince(start);
-    if ((await get(await lookUp(UNBOUND, name), `/${name}/${turn}`)) === 'failed')
-      failedFor = Math.max(failedFor, at);
-  });
-  await until(`${name} avoids the PoP`, async () => (await lookUp(server, name)) === SECOND);
-  const lookups = secondsSince(start);
+/** Causes a fault just after a client's lookup. Waits until new lookups, and then that client, avoid the first PoP. */
+async function failOver(name: string, cause: () => unknown): Promise<void> {
+  await until('unbound has the PoP', async () => (await lookUp(UNBOUND, name)) === FIRST);
+  cause();
+  // A PoP notices the loss of its origin by failing misses.
+  const stop = repeat(1, async (turn) => get(await lookUp(UNBOUND, name), `/${name}/${turn}`));
+  await until(`${name} avoids the PoP`, async () => (await lookUp(SECOND, name)) === SECOND);
   await until('unbound follows', async () => (await lookUp(UNBOUND, name)) === SECOND);
   await stop();
-  return { lookups, failedFor };
 }
 
 async function overload(lab: Lab, perSecond: number, path: string): Promise<Row[]> {
@@ -199,7 +191,6 @@ export const CASES = {
 
   async health(directory) {
     const lab = await openLab(directory, []);
-    await startGdnsd(lab, '/live', 2);
     const { process: first } = lab.pops[0]!;
     const faults = {
       port: () => lab.atFirst(drop('input', 80)),
@@ -209,23 +200,10 @@ export const CASES = {
     };
     const rows: Row[] = [];
     for (const [fault, cause] of Object.entries(faults)) {
-      await until(
-        'the PoP is back',
-        async () => (await firstShare(lab)) === 100 && (await lookUp(GDNSD, `www.${RIVAL_ZONE}`)) === FIRST,
-      );
+      await until('the PoP is back', async () => (await firstShare(lab)) === 100);
       await sleep(6_000);
-      const begun = sleep(1_000).then(() => void cause());
-      const [ours, rival] = await Promise.all([
-        failOver(fault, ZONE, SECOND, begun),
-        failOver(fault, RIVAL_ZONE, GDNSD, begun),
-      ]);
-      rows.push({
-        fault,
-        ...ours,
-        gdnsdLookups: rival.lookups,
-        gdnsdFailedFor: rival.failedFor,
-        reason: (await routeOf(lab)).pops[0]!.reason,
-      });
+      await failOver(`${fault}.${ZONE}`, cause);
+      rows.push({ fault, reason: (await routeOf(lab)).pops[0]!.reason });
       lab.atFirst('nft flush ruleset');
       first.kill('SIGCONT');
     }

@@ -4,10 +4,10 @@ import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
+import { Namespace } from '../../bench/race/network/namespaces.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { http, until } from '../../e2e/daemon.ts';
-import { Namespace } from '../race/network/namespaces.ts';
-import { startUnbound } from '../unbound.ts';
+import { startUnbound } from '../../support/unbound.ts';
 
 // Three real PoPs with default settings, each in a network namespace, and a real unbound. The namespace of this process
 // routes between them, and has no way out. So they can have addresses that GeoIP databases know.
@@ -21,7 +21,7 @@ export const ORIGIN_PORT = 8_000;
 export const UNBOUND = '127.0.0.53';
 export const GDNSD = '127.0.0.54';
 export const ZONE = 'cdn.test';
-/** The zone in which gdnsd prefers the first PoP while it serves an uncacheable URL. */
+/** The zone in which gdnsd prefers the first PoP while its health check passes. */
 export const RIVAL_ZONE = 'rival.test';
 
 export interface Lab extends TestCluster {
@@ -72,7 +72,7 @@ export async function openLab(directory: string, flags: readonly string[]): Prom
   });
   const origin = createServer(({ url = '' }, response) => {
     const body = Buffer.alloc(Number(/~(\d+)/.exec(url)?.[1] ?? 1_000), url);
-    response.setHeader('cache-control', url === '/live' ? 'no-store' : 'max-age=86400').end(body);
+    response.setHeader('cache-control', 'max-age=86400').end(body);
   });
   await once(origin.listen(ORIGIN_PORT, HERE), 'listening');
   const cluster = await startCluster(directory, POPS.length, {

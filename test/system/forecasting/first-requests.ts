@@ -1,11 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Result } from '../../node/admin/rpc/methods/methods.ts';
-import { table } from '../../node/platform/terminal.ts';
-import { startCluster, type TestCluster } from '../e2e/cluster.ts';
-import { http, scratch } from '../e2e/daemon.ts';
-import { startOrigin } from '../e2e/origin.ts';
-import type { BenchOptions, BenchResult } from './bench.ts';
-import { readLog } from './traces.ts';
+import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
+import { http, scratch } from '../../e2e/daemon.ts';
+import { startOrigin } from '../../e2e/origin.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -47,8 +43,7 @@ function daily(taught: number, days: number, counted: number, speed: number): Lo
   return { speed, files: 30, requests };
 }
 
-export const LOADS: Readonly<Record<string, () => Load | Promise<Load>>> = {
-  daily: () => daily(12, 14, 1, 600),
+export const LOADS: Readonly<Record<string, () => Load>> = {
   ingested: () => daily(13, 14, 1, 400),
   /** A signal names each article ten minutes before its readers. The source earns its trust with the first 100. */
   signal: () => ({
@@ -63,23 +58,6 @@ export const LOADS: Readonly<Record<string, () => Load | Promise<Load>>> = {
       ];
     }),
   }),
-  /** A new cluster gets six days of Wikipedia's log, and serves the next six hours. */
-  async log() {
-    const trace = await readLog('wikipedia-top-pages-2012-02.tsv.gz');
-    const start = 1_000 * (trace.at[0] ?? 0) + 6 * DAY_MS;
-    const seen = new Set<string>();
-    const requests = upTo(trace.at.length).flatMap((index): Request[] => {
-      const [at, pop, path] = [
-        1_000 * trace.at[index]! - start,
-        trace.pop[index]! % POPS,
-        `/${trace.resource[index]}`,
-      ];
-      const isFirst = at >= 0 && !seen.has(pop + path);
-      if (isFirst) seen.add(pop + path);
-      return at < 6 * HOUR_MS ? [{ at, pop, path, kind: isFirst ? 'first' : 'other' }] : [];
-    });
-    return { speed: 240, files: 1_000, requests };
-  },
 };
 
 async function play({ pops }: TestCluster, { speed, requests }: Load, now: () => number) {
@@ -113,13 +91,11 @@ async function play({ pops }: TestCluster, { speed, requests }: Load, now: () =>
     counts.first += 1;
     counts.hits += Number(/; hit/.test(headers['cache-status'] ?? ''));
   }
-  const { copies } = await pops[1]!.rpc<Result<'accuracy'>>('accuracy');
-  const { bytes = 0, usedBytes = 0 } = copies.find(({ kind }) => kind === 'forecast') ?? {};
-  return { ...counts, unusedPercent: Math.round((100 * (bytes - usedBytes)) / Math.max(1, bytes)) };
+  return counts;
 }
 
-/** Plays a load on real PoPs. Without forecasts, the horizon is a second, in which they expect nothing. */
-export async function firstRequests(load: Load, hasForecasts: boolean) {
+/** Plays a load on real PoPs. Returns the number of first requests, and the hits among them. */
+export async function firstRequests(load: Load) {
   const origin = Object.assign(await startOrigin(), { maxAge: 6 * 3_600, sizeOf: () => FILE_BYTES });
   let remove: () => void = () => undefined;
   const directory = scratch((removal) => {
@@ -128,8 +104,7 @@ export async function firstRequests(load: Load, hasForecasts: boolean) {
   const offset = Date.now() * (1 - load.speed);
   const cluster = await startCluster(directory, POPS, {
     origin: origin.url,
-    charter: (toml) =>
-      toml.replace('"*"', `"${HOST}"`).replace('horizon = "10m"', hasForecasts ? '' : 'horizon = "1s"'),
+    charter: (toml) => toml.replace('"*"', `"${HOST}"`).replace('horizon = "10m"', ''),
     flags: () => [
       '--storage-max-object=1MiB',
       `--clock-speed=${load.speed}`,
@@ -144,23 +119,4 @@ export async function firstRequests(load: Load, hasForecasts: boolean) {
     await Promise.all([...cluster.pops.map((pop) => pop.stop('SIGKILL')), origin.close()]);
     remove();
   }
-}
-
-export const USAGE = `npm run bench -- first-requests [${Object.keys(LOADS).join('|')}…] [--json]`;
-
-/** `ours` and `peer` are the hits among the first requests of the first load, with and without forecasts. */
-export async function run({ json, cases }: BenchOptions): Promise<BenchResult> {
-  const rows = [];
-  for (const name of cases.length > 0 ? cases : Object.keys(LOADS)) {
-    const load = await LOADS[name]?.();
-    if (!load) throw new Error(`no load is called ${name}; usage: ${USAGE}`);
-    const [on, off] = await Promise.all([firstRequests(load, true), firstRequests(load, false)]);
-    rows.push({ load: name, ...on, withoutForecasts: off.hits });
-  }
-  if (!json)
-    process.stdout.write(`${table(Object.keys(rows[0]!), rows.map(Object.values))}
-`);
-  const { hits: ours, withoutForecasts: peer } = rows[0]!;
-  const ratio = ours / Math.max(1, peer);
-  return { name: 'first-requests', unit: 'hits', ours, peer, ratio, runs: [ratio], rows };
 }

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { POPS } from '../bench/steering/lab.ts';
-import { playCase } from '../bench/steering/steering.ts';
-import { swingOf } from '../sim/steering/run.ts';
-import { available, IS_LONG, installed } from '../support/programs.ts';
-import { inTurn } from '../support/turns.ts';
+import { swingOf } from '../../sim/steering/run.ts';
+import { available, IS_LONG, installed } from '../../support/programs.ts';
+import { inTurn } from '../../support/turns.ts';
+import { POPS } from './lab.ts';
+import { playCase } from './play.ts';
 
 const canRun =
   IS_LONG &&

@@ -1,11 +1,11 @@
 import { Agent, request } from 'node:http';
-import { localLayout } from '../../node/cli/simulation/layout.ts';
-import { PresagePolicy } from '../../node/cli/simulation/presage.ts';
-import { Replay } from '../../node/cli/simulation/replay.ts';
-import { type Random, seededRandom } from '../../protocol/core/ports/random.ts';
-import { startCluster, type TestCluster } from '../e2e/cluster.ts';
-import { scratch } from '../e2e/daemon.ts';
-import { startOrigin } from '../e2e/origin.ts';
+import { localLayout } from '../../../node/cli/simulation/layout.ts';
+import { PresagePolicy } from '../../../node/cli/simulation/presage.ts';
+import { Replay } from '../../../node/cli/simulation/replay.ts';
+import { type Random, seededRandom } from '../../../protocol/core/ports/random.ts';
+import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
+import { scratch } from '../../e2e/daemon.ts';
+import { startOrigin } from '../../e2e/origin.ts';
 
 const HOST = 'files.example';
 const POPS = 5;
@@ -93,7 +93,7 @@ async function sendLoad({ pops }: TestCluster, agent: Agent, random: Random): Pr
  * Hit ratio and origin traffic of a cluster with little storage, compared with what `presage simulate` predicts for the
  * same requests at the times at which they were sent.
  */
-export async function run(_options: { json: boolean }) {
+export async function measureAndPredict() {
   const random = seededRandom(7);
   const sizes = Float64Array.from({ length: RESOURCES }, () => Math.round(4_000 * 70 ** random.float()));
   const cleanups: (() => void)[] = [];
@@ -122,16 +122,7 @@ export async function run(_options: { json: boolean }) {
       (sum, [path, times]) => sum + times * origin.sizeOf(path),
       0,
     );
-    const predicted = predict(sent, sizes);
-    return {
-      name: 'predict',
-      unit: 'hit ratio of five daemons',
-      ours: hitRatio,
-      peer: predicted.hitRatio,
-      ratio: hitRatio / predicted.hitRatio,
-      runs: [hitRatio],
-      originBytes: { measured: originBytes, predicted: predicted.originBytes },
-    };
+    return { measured: { hitRatio, originBytes }, predicted: predict(sent, sizes) };
   } finally {
     agent.destroy();
     await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')));

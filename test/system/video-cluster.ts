@@ -2,11 +2,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { request } from 'undici';
-import { key16Of, type PopId, type ResourceKey } from '../../../protocol/core/ids.ts';
-import { rendezvous } from '../../../protocol/core/math/rendezvous.ts';
-import { startCluster } from '../../e2e/cluster.ts';
-import { type Daemon, http, until } from '../../e2e/daemon.ts';
-import { FileOrigin } from '../../support/file-origin.ts';
+import { key16Of, type PopId, type ResourceKey } from '../../protocol/core/ids.ts';
+import { rendezvous } from '../../protocol/core/math/rendezvous.ts';
+import { startCluster } from '../e2e/cluster.ts';
+import { type Daemon, http, until } from '../e2e/daemon.ts';
+import { FileOrigin } from '../support/file-origin.ts';
 
 export const HOST = 'video.example';
 const SECRET = Buffer.alloc(32, 1);

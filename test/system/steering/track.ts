@@ -1,4 +1,4 @@
-import { serveIsolated } from '../race/isolation.ts';
+import { serveIsolated } from '../../bench/race/isolation.ts';
 import { CASES } from './cases.ts';
 
 await serveIsolated(({ name, directory }: { name: keyof typeof CASES; directory: string }) =>
