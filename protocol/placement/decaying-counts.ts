@@ -41,6 +41,10 @@ export class DecayingCounts {
     this.#requestedAt = new Float64Array(capacity);
   }
 
+  has(resource: number): boolean {
+    return (this.#requestedAt[resource] ?? 0) > 0;
+  }
+
   /** Time since the last request, s. */
   silence(resource: number, now: number): number {
     return Math.max(0, now - (this.#requestedAt[resource] ?? 0));

@@ -230,6 +230,8 @@ export class ReplicaUtility {
       const resource = this.#tracked.use(key16, size, site);
       // A proactive replica counts as used only if it saved a client the wait for the origin.
       if (askedOrigin && !this.#tracked.ordered.has(key16)) this.#utility.copies.evicted(resource);
+      const [soleClient = 0] = count === 1 && !this.#utility.counts.has(resource) ? clients : [];
+      this.#tracked.soleClients[resource] = soleClient;
       this.#utility.count(resource, now, count);
       this.eviction.read(key16);
       this.families.requested(key16, now);

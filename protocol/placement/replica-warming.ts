@@ -3,6 +3,7 @@ import { SPEEDS } from './decaying-counts.ts';
 import { type LearnedDemand, type ServedResource, TRANSFERRED_MAX } from './demand-transfer.ts';
 import { weightsOf } from './rate-weights.ts';
 import type { WarmKind } from './replication-accounts.ts';
+import { isSweep } from './sightings.ts';
 import type { TrackedResources } from './tracked-resources.ts';
 import type { ReplicationOrder } from './utility.ts';
 
@@ -100,8 +101,12 @@ export class ReplicaWarming {
 
   /** Returns the resources with the most expected requests here, for a PoP that takes over clients. */
   served(isWanted: (key16: Key16, site: SiteId) => boolean, now: number): ServedResource[] {
-    const { numbers, sizes, sites, utility } = this.#tracked;
-    return [...numbers.recent()]
+    const { numbers, sizes, sites, soleClients, utility } = this.#tracked;
+    const recent = [...numbers.recent()];
+    const requested = recent.filter((resource) => utility.counts.has(resource)).length;
+    // A crawler does not come back for its files. It can overload this PoP before any summary has shown its sweep.
+    return [...Map.groupBy(recent, (resource) => soleClients[resource])]
+      .flatMap(([client, files]) => (client && isSweep(files.length, requested) ? [] : files))
       .flatMap((resource) => {
         const key16 = numbers.keyOf(resource)!;
         const site = sites[resource];

@@ -10,7 +10,7 @@ import { KINDS } from '../sites/file-types.ts';
 // the kind of content and the size. A new image that three networks requested is thus in another class than one of 500
 // files that a single crawler fetched. Such a run of one client through many files is a *sweep*.
 
-/** A client sweeps if it is the only one to request more than this many files of a summary. */
+/** A client sweeps if it is the only one to request more than this many files. */
 const SWEEP_FILES = 32;
 /** Upper bounds of the audience classes, in client networks. */
 const CLIENTS = [1, 2, 4];
@@ -25,6 +25,9 @@ const SWEPT = CLIENTS.length + 1;
 
 const classOf = (value: number, limits: readonly number[]): number =>
   limits.findLastIndex((limit) => value > limit) + 1;
+
+/** Whether a client sweeps that alone has requested `files` of `all` files. At a busy PoP, many clients look like one. */
+export const isSweep = (files: number, all: number): boolean => files > Math.max(SWEEP_FILES, all / 16);
 
 /** One resource's row in a demand summary. */
 export interface Sighting {
@@ -57,8 +60,6 @@ export class Sightings {
   /** Adds the summary of one PoP, which ends at `now`, s. */
   add(sightings: readonly Sighting[], now: number): void {
     const byClients = Map.groupBy(sightings, ({ clients: [low, high] }) => (low | high) >>> 0);
-    // At a busy PoP, many ordinary clients share each of the 32 bits.
-    const sweepFiles = Math.max(SWEEP_FILES, sightings.length / 16);
     for (const [bits, files] of byClients) {
       for (const { resource, requests, kind } of files) {
         if (this.requestsOf(resource) === 0) this.#firstAt[resource] = now;
@@ -66,7 +67,8 @@ export class Sightings {
         const audience = classOf(countBits(clients), CLIENTS);
         this.#clients[resource] = clients;
         this.#requests[resource] = Math.min(REQUESTS_MAX, this.requestsOf(resource) + requests);
-        this.#audiences[resource] = audience === 0 && files.length > sweepFiles ? SWEPT : audience;
+        this.#audiences[resource] =
+          audience === 0 && isSweep(files.length, sightings.length) ? SWEPT : audience;
         this.#ages[resource] = classOf(now - (this.#firstAt[resource] ?? 0), AGES_S);
         this.#kinds[resource] = kind < KINDS.length ? kind : 0;
       }

@@ -43,6 +43,8 @@ export class TrackedResources {
   readonly sizes: Float64Array;
   /** Time at which each replica was stored; 0 if unknown. */
   readonly storedAt: Float64Array;
+  /** The client network of each resource that was requested here only once; 0 for the others. */
+  readonly soleClients: Uint32Array;
   readonly sites: (SiteId | undefined)[] = [];
   readonly cluster: ClusterDemand;
   /** Requests at all PoPs. */
@@ -69,6 +71,7 @@ export class TrackedResources {
     this.fetchTimes = fetchTimes;
     this.sizes = new Float64Array(resources);
     this.storedAt = new Float64Array(resources);
+    this.soleClients = new Uint32Array(resources);
     this.cluster = new ClusterDemand(resources);
     this.lastRequests = new LastRequests(resources);
     this.numbers = new ResourceNumbers(resources, (resource) => {
@@ -77,6 +80,7 @@ export class TrackedResources {
       this.utility.forget(resource);
       this.sizes[resource] = 0;
       this.storedAt[resource] = 0;
+      this.soleClients[resource] = 0;
       this.sites[resource] = undefined;
     });
     this.utility = new Utility({

@@ -1,6 +1,5 @@
 import { expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
-import { isWarming } from '../../../protocol/placement/replication-accounts.ts';
 import { startCluster } from '../../e2e/cluster.ts';
 import { type Daemon, http, scratch, until } from '../../e2e/daemon.ts';
 import { startOrigin } from '../../e2e/origin.ts';
@@ -11,42 +10,45 @@ const SWEPT = 800;
 /** Several, because the parent of a file has it without a copy. */
 const POPULAR = 8;
 
-it.runIf(IS_LONG)(
-  'copies a popular file, but nothing that one client has swept',
-  { timeout: 200_000 },
-  async () => {
-    const origin = await startOrigin();
-    onTestFinished(() => origin.close());
-    const cluster = await startCluster(scratch(onTestFinished), 3, { origin: origin.url, epoch: '2s' });
-    onTestFinished(async () => {
-      await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')));
+it.runIf(IS_LONG)('copies a popular file, but nothing that one client has swept', async () => {
+  const origin = await startOrigin();
+  onTestFinished(() => origin.close());
+  const cluster = await startCluster(scratch(onTestFinished), 3, {
+    origin: origin.url,
+    epoch: '2s',
+    addresses: ['127.0.9.1', '127.0.9.2', '127.0.9.3'],
+  });
+  onTestFinished(async () => {
+    await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')));
+  });
+  await cluster.meshed();
+  const [first, ...others] = cluster.pops as [Daemon, Daemon, Daemon];
+  const get = (path: string) => http({ url: `${first.ready.http}${path}`, headers: { host: HOST } });
+  const copiesAt = async (pop: Daemon, path: string) => {
+    const { replicas } = await pop.rpc<{ replicas: { source: string }[] }>('replicas', {
+      prefix: HOST + path,
+      limit: SWEPT,
     });
-    await cluster.meshed();
-    const [first, ...others] = cluster.pops as [Daemon, Daemon, Daemon];
-    const get = (path: string) => http({ url: `${first.ready.http}${path}`, headers: { host: HOST } });
-    const copiesAt = async (pop: Daemon, path: string) => {
-      const { replicas } = await pop.rpc<{ replicas: { source: string }[] }>('replicas', {
-        prefix: HOST + path,
-        limit: SWEPT,
-      });
-      return replicas.filter(({ source }) => source === 'plan' || source === 'speculative').length;
-    };
+    return replicas.filter(({ source }) => source === 'plan' || source === 'speculative').length;
+  };
 
-    for (let file = 0; file < SWEPT; file += 1) await get(`/swept/${file}`);
-    let requests = 0;
-    for (const pop of others) {
-      // This copy also shows that the summaries of the sweep have arrived.
-      await until('a popular file is copied', async () => {
-        await get(`/popular/${requests++ % POPULAR}`);
-        return (await copiesAt(pop, '/popular/')) > 0;
-      });
-      const swept = await copiesAt(pop, '/swept/');
-      const { copies } = await pop.rpc<Result<'accuracy'>>('accuracy');
-      const totalOf = (rows: typeof copies) => rows.reduce((sum, row) => sum + row.copies, 0);
-      // On a busy machine, the sweep overloads the first PoP. Another one then warms up to take over its clients.
-      const warmed = totalOf(copies.filter(({ kind }) => isWarming(kind)));
-      expect(swept).toBeLessThanOrEqual(warmed);
-      expect(totalOf(copies) - warmed).toBeLessThanOrEqual(POPULAR);
-    }
-  },
-);
+  for (let file = 0; file < SWEPT; file += 1) await get(`/swept/${file}`);
+  let requests = 0;
+  for (const pop of others) {
+    // This copy also shows that the summaries of the sweep have arrived.
+    await until('a popular file is copied', async () => {
+      await get(`/popular/${requests++ % POPULAR}`);
+      return (await copiesAt(pop, '/popular/')) > 0;
+    });
+    expect(await copiesAt(pop, '/swept/')).toBe(0);
+  }
+
+  // A drain hands over the clients of the first PoP, as an overload does on a slow machine.
+  await first.rpc('drain', { wait: false });
+  await until('DNS avoids the first PoP', async () => {
+    const { pops } = await first.rpc<Result<'dns.route'>>('dns.route', { address: '127.0.0.1' });
+    await get('/popular/0');
+    return pops.find(({ name }) => name === first.ready.name)?.share === 0;
+  });
+  for (const pop of others) expect(await copiesAt(pop, '/swept/')).toBe(0);
+});

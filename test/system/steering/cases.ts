@@ -104,7 +104,8 @@ async function drain(lab: Lab, zone: string): Promise<Row[]> {
   for (let turn = 0; turn < 2_000; turn += 1) {
     const path = next();
     seen.add(path);
-    await get(FIRST, path);
+    // A single client would be a crawler, whose files are not handed over.
+    await get(FIRST, path, 20_000, `85.214.${turn % 200}.1`);
   }
   const visits: { isMoved: boolean; isRepeated: boolean; outcome: string }[] = [];
   const stop = repeat(20, async (turn) => {

@@ -44,11 +44,12 @@ export async function get(
   address: string | undefined,
   path: string,
   timeoutMs = 3_000,
+  client = HERE,
 ): Promise<'hit' | 'miss' | 'failed'> {
   if (address === undefined) return 'failed';
   const response = await http({
     url: `http://${address}${path}`,
-    headers: { host: ZONE },
+    headers: { host: ZONE, 'x-forwarded-for': client },
     localAddress: HERE,
     timeoutMs,
   }).catch(() => undefined);
@@ -80,7 +81,7 @@ export async function openLab(directory: string, flags: readonly string[]): Prom
     addresses: POPS,
     charter: (toml) => `regions = ["r2", "r1", "r0"]\n${toml.slice(toml.indexOf('[[sites]]'))}`,
     launcher: (at) => ['nsenter', `--net=${machines[at]!.path}`],
-    flags: (at) => ['--http', ':80', '--dns', `${POPS[at]}:53`, ...flags],
+    flags: (at) => ['--http', ':80', '--http-trusted', HERE, '--dns', `${POPS[at]}:53`, ...flags],
   });
   await cluster.meshed();
   startUnbound(

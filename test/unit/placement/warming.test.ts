@@ -33,6 +33,43 @@ function purge(utility: ReplicaUtility, numbers: readonly number[], at = START +
 
 const forecastOf = (n: number) => [{ key16: key(n), site: SITE, size: 1_000, rate: 1 }];
 
+describe('A handover', () => {
+  const FILES = Array.from({ length: 40 }, (_, n) => n + 1);
+  const OTHERS = FILES.map((n) => n + 50);
+  function visit(utility: ReplicaUtility, clientPrefix: number, files: readonly number[], pauseMs = 0): void {
+    const seen = { site: SITE, region: 'eu' as RegionId, bytes: 1_000, size: 1_000, shareable: true };
+    for (const n of files)
+      utility.request([{ ...seen, key16: key(n), clientPrefix, at: START + n * pauseMs }]);
+  }
+  const servedBy = ({ warming }: ReplicaUtility) =>
+    warming
+      .served(() => true, START + HOUR_MS)
+      .map(({ key16 }) => key16)
+      .sort();
+
+  it.each([0, 10_000])('leaves out the files of two crawlers that pause for %i ms', (pauseMs) => {
+    const utility = createUtility();
+    visit(utility, 901, FILES, pauseMs);
+    visit(utility, 902, OTHERS, pauseMs);
+    expect(servedBy(utility)).toEqual([]);
+  });
+
+  it('has a swept file that a visitor has requested before or after the crawler', () => {
+    const utility = createUtility();
+    request(utility, 1, 1);
+    visit(utility, 901, FILES);
+    request(utility, 2, 1);
+    expect(servedBy(utility)).toEqual([key(1), key(2)]);
+  });
+
+  it('has the single requests of visitors, and the repeated ones of a proxy', () => {
+    const utility = createUtility();
+    for (const n of FILES) request(utility, n, 1);
+    visit(utility, 901, [...OTHERS, ...OTHERS]);
+    expect(servedBy(utility)).toEqual([...FILES, ...OTHERS].map(key));
+  });
+});
+
 describe('Warming after a purge', () => {
   it('takes the likely resources, the most valuable first', () => {
     const utility = createUtility();
