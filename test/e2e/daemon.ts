@@ -9,7 +9,7 @@ import type { Readable } from 'node:stream';
 
 const root = resolve(import.meta.dirname, '../..');
 /**
- * The script that daemons run: the sources, or the bundle of the package with `npm run test:bundle`. It is relative, because
+ * The script that daemons run: the sources, or the bundle of the package in `npm run test:all`. It is relative, because
  * the upgrade test starts an older release by changing the directory.
  */
 export const PROGRAM = process.env.TEST_PROGRAM ?? 'node/presage.ts';

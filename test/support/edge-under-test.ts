@@ -82,7 +82,7 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
       memoryBytes: setting.blobs?.memoryBytes ?? 64 * 1024 * 1024,
       maxObjectBytes,
     },
-    { log: silentLog, metrics, random: seededRandom(Date.now()) },
+    { log: silentLog, metrics, random: seededRandom(1) },
   );
   const index = new MemoryIndex();
   const demand = new PushedDemand();

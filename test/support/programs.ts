@@ -33,5 +33,5 @@ export function available(
 export const installed = (...names: readonly string[]): boolean =>
   names.every((name) => available(name, findProgram(name) !== undefined));
 
-/** Whether the tests run that take too long for `.ci/run`. `.ci/install --long` installs their programs. */
+/** Whether files add their cases for `npm run test:release`. `.ci/install --long` installs their programs. */
 export const IS_LONG = process.env.TEST_LONG === '1';

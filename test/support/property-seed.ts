@@ -1,4 +1,4 @@
 import fc from 'fast-check';
+import { SEED } from './seed.ts';
 
-// Every run draws the same cases, unless it is asked for others. A failure prints its seed.
-fc.configureGlobal({ seed: Number(process.env.PROPERTY_SEED ?? 1) });
+fc.configureGlobal({ seed: SEED });

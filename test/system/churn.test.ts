@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { scratch, startDaemon } from '../e2e/daemon.ts';
-import { IS_LONG } from '../support/programs.ts';
+import { SEED } from '../support/seed.ts';
 
 // Many clients read, write and purge the same files, while a small store keeps evicting them. Every byte is checked.
 
@@ -24,7 +24,7 @@ const KINDS = ['long.bin', 'long.bin', 'text.js', 'short.bin', 'personal.bin'];
 const NOISE = Buffer.from(randomBytes(4_500_000).toString('hex'));
 
 const directory = scratch(afterAll);
-const random = seededRandom(Date.now());
+const random = seededRandom(SEED);
 const below = (limit: number) => Math.floor(random.float() * limit);
 const versions = new Map<string, number>();
 
@@ -72,7 +72,7 @@ async function serve({ url: path = '', method, headers }: IncomingMessage, respo
   response.writeHead(first ? 206 : 200, { ...fields, ...place, 'content-length': part.length }).end(part);
 }
 
-describe.runIf(IS_LONG)('A PoP whose store keeps turning over', () => {
+describe('A PoP whose store keeps turning over', () => {
   it('serves no wrong byte, no error, and no version from before a write or a purge', async () => {
     const origin = createServer(serve);
     origin.keepAliveTimeout = 0;

@@ -6,7 +6,7 @@ import { allCommands } from '../../node/cli/cli.ts';
 import { completionScript, type Shell } from '../../node/cli/completion.ts';
 import { processIo } from '../../node/platform/terminal.ts';
 import { scratch } from '../e2e/daemon.ts';
-import { IS_LONG, installed } from '../support/programs.ts';
+import { installed } from '../support/programs.ts';
 
 const SHELLS: readonly Shell[] = ['bash', 'zsh', 'fish'];
 /** Keys that are typed before the tab key, and the line after it. */
@@ -35,7 +35,6 @@ const SETUP: Readonly<Record<Shell, readonly [command: string, line: string]>> =
 
 const directory = scratch(afterAll);
 beforeAll(async () => {
-  if (!IS_LONG) return;
   const commands = await allCommands(processIo());
   for (const shell of SHELLS)
     writeFileSync(join(directory, `${shell}.script`), completionScript(shell, commands));
@@ -44,7 +43,7 @@ beforeAll(async () => {
 });
 
 describe.each(SHELLS)('Completion in %s', (shell) => {
-  it.runIf(IS_LONG && installed(shell, 'zsh'))('completes commands, options, choices and files', () => {
+  it.runIf(installed(shell, 'zsh'))('completes commands, options, choices and files', () => {
     const [command, setup] = SETUP[shell];
     // The module zpty of zsh gives each shell a terminal. A line is typed when the one before it has run.
     const typist = `zmodload zsh/zpty; zpty shell '${command}'; zpty -w shell "$1; touch ${shell}.out"; shift

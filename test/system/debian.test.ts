@@ -25,7 +25,7 @@ const SOON = { timeout: 120_000, interval: 1000 };
 const ORIGIN = `require('node:http').createServer((_, r) => r.setHeader('cache-control', 'max-age=9999').end('page')).listen(9000)`;
 const ZONE = '$TTL 1\n@ NS provider\nprovider A 192.0.2.1\nacme A 192.0.2.1\nwww A 192.0.2.10\n';
 
-describe.runIf(process.env.TEST_CONTAINERS)('The package, on the machines of the tutorial', () => {
+describe('The package, on the machines of the tutorial', () => {
   const containers = new Map<string, Container>();
   let machines: Machines;
   afterAll(async () => {

@@ -11,7 +11,6 @@ import { type Daemon, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';
 import { presageIn } from '../support/command.ts';
 import { freePort } from '../support/ports.ts';
-import { IS_LONG } from '../support/programs.ts';
 
 const HOST = 'www.example.net';
 const SIZES = { '/small': 900, '/medium': 300_000, '/large': 9_000_000, '/purged': 900, '/old/page': 900 };
@@ -82,7 +81,7 @@ async function setUp() {
   };
 }
 
-describe.runIf(IS_LONG)('A standalone PoP keeps its responses, purges and certificate', () => {
+describe('A standalone PoP keeps its responses, purges and certificate', () => {
   it('when it invites a second one, also after a failed attempt and a crash', async () => {
     const { directory, pebble, peerPort, first, flags, start, startSecond, outcomesAt, presage } =
       await setUp();

@@ -17,13 +17,9 @@ import { presage } from '../support/command.ts';
 import { canCreateMachines, Machines } from '../support/machines.ts';
 import { execute, install, pack, ROOT } from '../support/package.ts';
 import { freePort } from '../support/ports.ts';
-import { available, IS_LONG, installed } from '../support/programs.ts';
+import { available, installed } from '../support/programs.ts';
 
 const PYTHON = '/usr/bin/python3';
-/** Tests that install from git, build the image or run the commands of containers take a minute: `npm run test:containers`. */
-const long = it.runIf(process.env.TEST_CONTAINERS);
-/** Packing all dependencies takes minutes. In `.ci/run`, the test of the tutorials builds and installs Presage. */
-const packaged = describe.runIf(IS_LONG || process.env.TEST_CONTAINERS);
 const SLOW = { timeout: 240_000, interval: 1000 };
 const directory = scratch(afterAll);
 const program = join(directory, 'global/bin/presage');
@@ -87,11 +83,11 @@ async function expectClient(cwd: string, dataDir: string): Promise<void> {
   expect((await execute(process.execPath, ['purge.mts'], { cwd })).stdout).toMatch(/^\S+ after \d+ ms\n$/);
 }
 
-packaged('Package', () => {
+describe('Package', () => {
   it('installs the versions that were tested', () =>
     expectLocked(join(directory, 'global/lib/node_modules/presage')));
 
-  long.each(['file', 'git'])('gives a project a client with types, from %s', async (source) => {
+  it.each(['file', 'git'])('gives a project a client with types, from %s', async (source) => {
     const cwd = folder(`project-${source}`);
     writeFileSync(join(cwd, 'package.json'), '{}');
     await execute(
@@ -134,7 +130,7 @@ packaged('Package', () => {
     expect(await once(daemon, 'exit')).toEqual([0, null]);
   });
 
-  long(
+  it(
     'installs a command from a git URL',
     async () => {
       await install(`git+file://${ROOT}`, folder('git'));
@@ -153,7 +149,7 @@ packaged('Package', () => {
   });
 });
 
-packaged('systemd unit', () => {
+describe('systemd unit', () => {
   it('passes systemd-analyze, with an exposure of at most 2.2', async (context) => {
     needs(context, 'systemd-analyze', '--version');
     const unit = join(folder('systemd'), 'presage.service');
@@ -171,8 +167,8 @@ packaged('systemd unit', () => {
   });
 });
 
-packaged('Dockerfile', () => {
-  long('builds an image whose user can run Presage and write to its volume', async (context) => {
+describe('Dockerfile', () => {
+  it('builds an image whose user can run Presage and write to its volume', async (context) => {
     needs(context, 'buildah', '--version');
     context.skip(!available('the right to create namespaces', canCreateMachines()));
     const store = ['--root', folder('images'), '--runroot', folder('run'), '--storage-driver', 'vfs'];
@@ -235,7 +231,7 @@ async function containers(context: TestContext, names: readonly string[]) {
   };
 }
 
-packaged('Compose file', () => {
+describe('Compose file', () => {
   async function readServices(context: TestContext) {
     needs(context, 'docker-compose', '--version');
     const { stdout: input } = await execute('docker-compose', [
@@ -264,7 +260,7 @@ packaged('Compose file', () => {
     ]);
   });
 
-  long('has commands that form a cluster of three', async (context) => {
+  it('has commands that form a cluster of three', async (context) => {
     const services = await readServices(context);
     const run = await containers(context, Object.keys(services));
     const jobs = Object.entries(services).map(([name, { entrypoint, environment }]) =>
@@ -297,7 +293,7 @@ case $1 in
 esac
 `;
 
-packaged('Kubernetes manifest', () => {
+describe('Kubernetes manifest', () => {
   async function readManifest(context: TestContext) {
     needs(context, PYTHON, '-c', 'import kubernetes');
     const { stdout } = await execute(PYTHON, [
@@ -312,7 +308,7 @@ packaged('Kubernetes manifest', () => {
     expect(understood).toEqual(written);
   });
 
-  long(
+  it(
     'has a script that starts three pods, can be repeated, and applies a new charter',
     async (context) => {
       const {
@@ -353,8 +349,8 @@ packaged('Kubernetes manifest', () => {
   );
 });
 
-packaged('Ansible playbook', () => {
-  long(
+describe('Ansible playbook', () => {
+  it(
     'builds three PoPs, changes nothing on its second run, and applies a new charter',
     async (context) => {
       context.skip(!installed('ansible-playbook'));

@@ -3,7 +3,6 @@ import { canRace, runPlan } from '../bench/race/isolation.ts';
 import type { File, Request } from '../bench/race/loads/load.ts';
 import type { Lane } from '../bench/race/plan.ts';
 import { ALL_POPS, POPS, type World } from '../bench/race/worlds.ts';
-import { IS_LONG } from '../support/programs.ts';
 
 const BESIDE_ORIGIN = 0;
 const HOLDER = 1;
@@ -47,7 +46,7 @@ function fetchesOf({ fetches }: Lane): string[] {
   return counted.map(({ path, site }) => `${path} by ${site}`).sort();
 }
 
-describe.runIf(IS_LONG && canRace())('Misses across real distances', () => {
+describe.runIf(canRace())('Misses across real distances', () => {
   let presage: Lane;
   let nginx: Lane;
 

@@ -4,11 +4,10 @@ import { startCluster, type TestCluster } from '../e2e/cluster.ts';
 import { http, scratch, until } from '../e2e/daemon.ts';
 import { startOrigin, type TestOrigin } from '../e2e/origin.ts';
 import { presage } from '../support/command.ts';
-import { IS_LONG } from '../support/programs.ts';
 
 const FILES = 3_000;
 
-describe.runIf(IS_LONG)('`top` and `tail` in a cluster', () => {
+describe('`top` and `tail` in a cluster', () => {
   let origin: TestOrigin;
   let cluster: TestCluster;
   const directory = scratch(afterAll);

@@ -4,6 +4,8 @@ import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'undici';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { until } from '../../e2e/daemon.ts';
 import { type Cluster, HOST, type Pop } from './cluster.ts';
 
 const NEWS = 12;
@@ -69,6 +71,12 @@ export class Load {
     }
   }
 
+  /** Waits for `count` further purges. */
+  untilPurged(count: number): Promise<void> {
+    const goal = this.counts.purges + count;
+    return until(`${count} purges return`, () => this.counts.purges >= goal);
+  }
+
   async stop(): Promise<void> {
     this.#running = false;
     await Promise.all(this.#loops);
@@ -109,7 +117,11 @@ export class Load {
       this.#origin.versions.set(path, version);
       const target = turn % 7 < 4 ? { url: `http://${HOST}${path}` } : { tag: path.replaceAll('/', '-') };
       try {
-        const { acknowledged } = await from.daemon.rpc<Result<'purge'>>('purge', { ...target, wait: true });
+        const { acknowledged } = await from.daemon.rpc<Result<'purge'>>('purge', {
+          ...target,
+          wait: true,
+          timeoutMs: 30_000,
+        });
         this.counts.purges += 1;
         this.purged.set(path, version);
         for (const pop of pops) {
@@ -124,11 +136,12 @@ export class Load {
   }
 }
 
+const random = seededRandom(1);
 const newsPath = (index: number): string => `/news/${index === 0 ? 'large' : index}`;
 
 /** Half of the requests are for purged files. The others keep causing misses, which PoPs fill from each other. */
 function randomPath(): string {
-  const below = (limit: number) => Math.floor(Math.random() * limit);
+  const below = (limit: number) => Math.floor(random.float() * limit);
   if (below(2) === 0) return newsPath(below(NEWS));
-  return below(20) === 0 ? `/large/${below(100)}` : `/file/${Math.floor(2000 * Math.random() ** 4)}`;
+  return below(20) === 0 ? `/large/${below(100)}` : `/file/${Math.floor(2000 * random.float() ** 4)}`;
 }

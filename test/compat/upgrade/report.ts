@@ -14,7 +14,7 @@ export class Report {
   }
 
   async eventually(text: string, probe: () => Promise<boolean>): Promise<void> {
-    const holds = await until(text, probe, 40_000).then(
+    const holds = await until(text, probe).then(
       () => true,
       () => false,
     );

@@ -1,24 +1,27 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { until } from '../../e2e/daemon.ts';
 import { CHECKOUT, Cluster, type Pop, statusOf } from './cluster.ts';
 import { bodyOf, Load, type Origin } from './load.ts';
 import type { Report } from './report.ts';
 
-const POPS = 5;
-const WAIT_MS = 40_000;
-/** Time under load with each mix of releases, ms. */
-const MIXED_MS = 4_000;
+/** Purges under load with each mix of releases. */
+const MIXED_PURGES = 14;
 /** Files that each PoP stores before the upgrade. Only that PoP's clients request them, and only twice. */
 const keptAt = ({ name }: Pop): string[] =>
   Array.from({ length: 20 }, (_, index) => `/kept/${name}/${index < 3 ? 'large' : ''}${index}`);
 
-/** Upgrades five PoPs from the release in `old` to the checkout, one at a time. */
-export async function rollingUpgrade(old: string, directory: string, origin: Origin, report: Report) {
-  const cluster = new Cluster(directory, origin.url, POPS);
+/** Upgrades `count` PoPs from the release in `old` to the checkout, one at a time. */
+export async function rollingUpgrade(
+  old: string,
+  directory: string,
+  origin: Origin,
+  report: Report,
+  count: number,
+) {
+  const cluster = new Cluster(directory, origin.url, count);
   report.step('starting the cluster');
   await cluster.found(old);
-  await cluster.start(Array(POPS).fill(old));
+  await cluster.start(Array(count).fill(old));
   const { pops } = cluster;
   const isHit = async (pop: Pop, path: string) => {
     const { headers, text } = await cluster.get(pop, path);
@@ -29,7 +32,7 @@ export async function rollingUpgrade(old: string, directory: string, origin: Ori
     );
   };
   await decideTogether(pops);
-  report.step(`${POPS} PoPs of the old release decide together`);
+  report.step(`${count} PoPs of the old release decide together`);
   await Promise.all(
     pops.flatMap((pop) => keptAt(pop).map((path) => until(`${path} is stored`, () => isHit(pop, path)))),
   );
@@ -46,7 +49,7 @@ export async function rollingUpgrade(old: string, directory: string, origin: Ori
   };
   try {
     for (const pop of pops) {
-      await sleep(MIXED_MS);
+      await load.untilPurged(MIXED_PURGES);
       if (pop === pops[1]) await signFeature(cluster, report);
       if (pop === pops.at(-1)) await checkWithheld(pops, report);
       await collectErrors(pop);
@@ -57,7 +60,7 @@ export async function rollingUpgrade(old: string, directory: string, origin: Ori
       const missed = [...load.purged];
       pop.daemon = await cluster.launch(CHECKOUT, pop);
       load.stopping.delete(pop);
-      await until(`${pop.name} is ready`, async () => (await statusOf(pop)).ready, WAIT_MS);
+      await until(`${pop.name} is ready`, async () => (await statusOf(pop)).ready);
       load.require(pop, missed);
       for (const path of keptAt(pop)) if (!(await isHit(pop, path))) lost.push(path);
       await decideTogether(pops);
@@ -70,7 +73,7 @@ export async function rollingUpgrade(old: string, directory: string, origin: Ori
           agreement?.charterVersion === 2 && !lacks.some((lack) => /charter/.test(lack)),
       ),
     );
-    await sleep(MIXED_MS);
+    await load.untilPurged(MIXED_PURGES);
   } finally {
     await load.stop();
   }
@@ -78,7 +81,7 @@ export async function rollingUpgrade(old: string, directory: string, origin: Ori
   await cluster.stop();
 
   const { requests, atStoppingPop, purges } = load.counts;
-  const kept = POPS * keptAt(pops[0]!).length;
+  const kept = count * keptAt(pops[0]!).length;
   report.none(`failed requests of ${requests}, besides ${atStoppingPop} at a stopping PoP`, load.failed);
   report.none(`stale responses after ${purges} purges`, load.stale);
   report.none('purges that a running PoP did not acknowledge', load.unacknowledged);
@@ -91,20 +94,15 @@ async function decideTogether(pops: readonly Pop[]): Promise<void> {
   const before = Math.max(
     ...(await Promise.all(pops.map(statusOf))).map(({ agreement }) => agreement?.height ?? 0),
   );
-  await until(
-    'all PoPs decide together',
-    async () => {
-      await sleep(200);
-      const all = await Promise.all(pops.map(statusOf));
-      const isAgreed = ({ mode, peers, agreement }: Result<'status'>) =>
-        mode === 'agreed' &&
-        peers.connected === POPS - 1 &&
-        agreement!.height > before &&
-        agreement!.included === POPS;
-      return all.every(isAgreed) && new Set(all.map(({ agreement }) => agreement!.stateHash)).size === 1;
-    },
-    WAIT_MS,
-  );
+  await until('all PoPs decide together', async () => {
+    const all = await Promise.all(pops.map(statusOf));
+    const isAgreed = ({ mode, peers, agreement }: Result<'status'>) =>
+      mode === 'agreed' &&
+      peers.connected === pops.length - 1 &&
+      agreement!.height > before &&
+      agreement!.included === pops.length;
+    return all.every(isAgreed) && new Set(all.map(({ agreement }) => agreement!.stateHash)).size === 1;
+  });
 }
 
 /** Gives the only upgraded PoP a charter that needs a feature. */

@@ -12,12 +12,15 @@ import { rollingUpgrade } from './rolling.ts';
 
 /** The first release that works in one cluster with later ones. */
 const FIRST_COMPATIBLE = 'a4e6b54';
-const LATEST = '7bf2d8a5';
-const USAGE = `Usage: npm run test:upgrade -- [COMMIT]
+/** The whole hash, because a shallow clone can fetch a commit only by that. */
+const LATEST = '2669ccbfc023c80d515385f6831102fddc370ae3';
+const USAGE = `Usage: npm run test:upgrade -- [COMMIT] [--short]
 
-Upgrades five PoPs from COMMIT [${LATEST}] to this checkout, one at a time, under load with purges, and checks
+Upgrades five PoPs from COMMIT [${LATEST.slice(0, 8)}] to this checkout, one at a time, under load with purges, and checks
 that personal pages which COMMIT has stored are not served afterwards. For a commit before ${FIRST_COMPATIBLE}, checks that the
-cluster reports a PoP of it instead. Needs Linux, git, tar and the npm registry.`;
+cluster reports a PoP of it instead. Needs Linux, git, tar and the npm registry.
+
+  --short  Upgrades three PoPs, and leaves out the personal pages`;
 
 const execute = promisify(execFile);
 const git = (...args: string[]) => execute('git', args, { cwd: CHECKOUT });
@@ -27,13 +30,18 @@ const succeeds = (running: Promise<unknown>) =>
     () => false,
   );
 
-const [commit = LATEST, ...surplus] = process.argv.slice(2);
+const isShort = process.argv.includes('--short');
+const [commit = LATEST, ...surplus] = process.argv.slice(2).filter((word) => word !== '--short');
 if (commit.startsWith('-') || surplus.length > 0) {
   console.log(USAGE);
   process.exit(commit === '--help' ? 0 : 2);
 }
-if (!(await succeeds(git('rev-parse', '--verify', `${commit}^{commit}`)))) {
-  console.error(`${commit} is not in this clone. Fetch the whole history, or name another commit.`);
+try {
+  await git('rev-parse', '--verify', `${commit}^{commit}`).catch(() => git('fetch', 'origin', commit));
+} catch (error) {
+  console.error(
+    `${commit} is neither in this clone nor at its origin. Use a clone with the whole history.\n${error}`,
+  );
   process.exit(2);
 }
 
@@ -50,11 +58,13 @@ await git('archive', '--output', `${old}.tar`, commit);
 await execute('tar', ['--extract', '--file', `${old}.tar`, '--directory', old]);
 await execute('npm', ['ci', '--omit=dev', '--prefer-offline', '--no-audit', '--no-fund'], { cwd: old });
 
-const isCompatible = await succeeds(git('merge-base', '--is-ancestor', FIRST_COMPATIBLE, commit));
+const isCompatible =
+  commit === LATEST || (await succeeds(git('merge-base', '--is-ancestor', FIRST_COMPATIBLE, commit)));
 const origin = await startOrigin();
 try {
-  if (isCompatible) await personalPages(old, mkdtempSync(join(directory, 'personal-')), report);
-  await (isCompatible ? rollingUpgrade : leftBehind)(old, directory, origin, report);
+  if (isCompatible && !isShort) await personalPages(old, mkdtempSync(join(directory, 'personal-')), report);
+  if (isCompatible) await rollingUpgrade(old, directory, origin, report, isShort ? 3 : 5);
+  else await leftBehind(old, directory, origin, report);
 } catch (error) {
   report.check(String(error), false);
 }

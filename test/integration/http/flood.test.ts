@@ -7,6 +7,7 @@ import { expect, it } from 'vitest';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { startEdge } from '../../support/edge-under-test.ts';
 import { garbageFrames, httpGarbage } from '../../support/http-garbage.ts';
+import { SEED } from '../../support/seed.ts';
 import { ONE } from './certificates.ts';
 import { startOrigin } from './origin.ts';
 
@@ -34,7 +35,7 @@ it('serves valid requests correctly during a flood of malformed input', async ()
   const rejections: unknown[] = [];
   const note = (error: unknown) => rejections.push(error);
   process.on('unhandledRejection', note);
-  const random = seededRandom(Number(process.env.FLOOD_SEED ?? 11));
+  const random = seededRandom(SEED);
   const kinds = httpGarbage(random);
 
   let sent = 0;

@@ -325,6 +325,6 @@ describe('Sliced files', () => {
         }
       },
     );
-    await fc.assert(property, { numRuns: Number(process.env.TEST_RUNS ?? 25) });
+    await fc.assert(property, { numRuns: 25 });
   }, 300_000);
 });

@@ -8,12 +8,12 @@ import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { blobsIn } from '../../support/blob-store.ts';
 import { startEdge } from '../../support/edge-under-test.ts';
+import { SEED } from '../../support/seed.ts';
 import { startOrigin } from './origin.ts';
 
 const PATHS = 24;
+/** Minimum duration, ms. The test goes on until it has enough samples. */
 const RUN_MS = 6_000;
-/** Maximum duration, ms. On a slow machine, the test exceeds `RUN_MS` until it has enough samples. */
-const LONGEST_MS = 60_000;
 const CLIENTS = 40;
 
 /** Returns the expected body of a path. */
@@ -24,8 +24,7 @@ function bodyOf(path: string): Buffer {
 }
 
 it('never serves a wrong byte under concurrent origin failures, disk corruption, purges and disconnects', async () => {
-  const seed = Number(process.env.SOAK_SEED ?? Date.now() % 2 ** 31);
-  const random = seededRandom(seed);
+  const random = seededRandom(SEED);
   const chance = (share: number) => random.float() < share;
   const pick = <T>(items: readonly T[]): T => items[Math.floor(random.float() * items.length)]!;
   const origin = await startOrigin(async (message, response) => {
@@ -72,10 +71,7 @@ it('never serves a wrong byte under concurrent origin failures, disk corruption,
   const began = Date.now();
   const tally = { whole: 0, part: 0, unchanged: 0, failed: 0, cut: 0 };
   const hits = () => under.observations.filter(({ hit }) => hit === 'hit').length;
-  const going = () => {
-    const passed = Date.now() - began;
-    return passed < RUN_MS || (passed < LONGEST_MS && (tally.whole <= 40 || tally.part <= 3 || hits() <= 3));
-  };
+  const going = () => Date.now() - began < RUN_MS || tally.whole <= 40 || tally.part <= 3 || hits() <= 3;
   const client = async () => {
     while (going()) {
       const path = `/${Math.floor(random.float() ** 2 * PATHS)}`;
@@ -97,14 +93,14 @@ it('never serves a wrong byte under concurrent origin failures, disk corruption,
         const bytes = Buffer.from(await answer.body.arrayBuffer());
         if (answer.statusCode === 200) {
           const expected = method === 'HEAD' ? Buffer.alloc(0) : body;
-          expect(bytes.equals(expected), `${path} whole, seed ${seed}`).toBe(true);
+          expect(bytes.equals(expected), `${path} whole, seed ${SEED}`).toBe(true);
           tally.whole++;
         } else if (answer.statusCode === 206) {
-          expect(bytes.equals(body.subarray(start)), `${path} from ${start}, seed ${seed}`).toBe(true);
+          expect(bytes.equals(body.subarray(start)), `${path} from ${start}, seed ${SEED}`).toBe(true);
           tally.part++;
         } else if (answer.statusCode === 304) tally.unchanged++;
         else {
-          expect([416, 502, 503, 504], `status, seed ${seed}`).toContain(answer.statusCode);
+          expect([416, 502, 503, 504], `status, seed ${SEED}`).toContain(answer.statusCode);
           tally.failed++;
         }
       } catch (error) {

@@ -8,10 +8,10 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { IS_LONG } from '../../support/programs.ts';
 import { bodyOf, keyOf, openTestStore } from './segment-keys.ts';
 
-/** `PRESAGE_KILLS=100` runs the long version. */
-const ROUNDS = Number(process.env.PRESAGE_KILLS ?? 4);
+const ROUNDS = IS_LONG ? 100 : 4;
 const CHANGES_PER_ROUND = 2_000;
 
 let directory: string;

@@ -11,9 +11,6 @@ import { key16OfLabel, labelOfKey16 } from '../../../protocol/sites/label.ts';
 import { parse, validate } from '../../unit/dns/validator.ts';
 import { createWorld, query, subnet, zones } from '../../unit/dns/world.ts';
 
-const SEED = 20261123;
-const runs = (numRuns: number) => ({ seed: SEED, numRuns });
-
 const names = fc.constantFrom(
   'cdn.example',
   'WWW.cdn.example',
@@ -103,7 +100,7 @@ describe('Responder', () => {
   };
 
   it('returns a well-formed response within the size limit for every query', () => {
-    fc.assert(fc.property(queries, client, transport, worlds, holds), runs(2_000));
+    fc.assert(fc.property(queries, client, transport, worlds, holds), { numRuns: 2_000 });
   });
 
   it('signs every response if the DO flag is set', () => {
@@ -122,12 +119,12 @@ describe('Responder', () => {
           denies || message.records.some((rr) => rr.type === 2 && rr.section === 'authority'),
         );
       }),
-      runs(500),
+      { numRuns: 500 },
     );
   });
 
   it('never fails on damaged queries', () => {
-    fc.assert(fc.property(damaged, client, transport, worlds, holds), runs(6_000));
+    fc.assert(fc.property(damaged, client, transport, worlds, holds), { numRuns: 6_000 });
   });
 
   it('never fails on noise', () => {
@@ -138,7 +135,7 @@ describe('Responder', () => {
         const answer = world.raw(bytes, from, over);
         if (answer) packets.decode(Buffer.from(answer));
       }),
-      runs(6_000),
+      { numRuns: 6_000 },
     );
   });
 
@@ -173,7 +170,7 @@ describe('DNS parsers', () => {
           expect(reader.hasSubnet).toBe(canonical);
         },
       ),
-      runs(3_000),
+      { numRuns: 3_000 },
     );
   });
 
@@ -183,7 +180,7 @@ describe('DNS parsers', () => {
         const key = Buffer.from(bytes).toString('hex') as Key16;
         expect(key16OfLabel(labelOfKey16(key))).toBe(key);
       }),
-      runs(1_000),
+      { numRuns: 1_000 },
     );
   });
 
@@ -198,7 +195,7 @@ describe('DNS parsers', () => {
           );
         expect(keyOfText(`${keyText(key)}.`)).toBe(key);
       }),
-      runs(1_000),
+      { numRuns: 1_000 },
     );
   });
 
@@ -231,7 +228,7 @@ describe('DNS parsers', () => {
           expect(error).toMatchObject({ code: 'CONFIG_INVALID' });
         }
       }),
-      runs(3_000),
+      { numRuns: 3_000 },
     );
   });
 });
@@ -262,7 +259,7 @@ describe('Geography', () => {
         const inScope = Array.from({ length: 1 << Math.max(0, free) }, (_, i) => start + i);
         expect(inScope.filter((other) => expected(other) !== region)).toEqual([]);
       }),
-      runs(800),
+      { numRuns: 800 },
     );
   });
 });

@@ -14,7 +14,7 @@ import {
   urlPatternOf,
 } from '../../../protocol/sites/patterns.ts';
 
-const SEEDED = { seed: 1, numRuns: 2_000 };
+const RUNS = { numRuns: 2_000 };
 const GET = { method: 'GET', query: '', address: '', raw: [] };
 
 const textOf = (pieces: readonly string[], maxLength: number) =>
@@ -45,7 +45,7 @@ describe('Patterns of rules', () => {
         expect(matches(compiled, comparablePath(requested))).toBe(found !== null);
         expect(capturesOf([compiled], requested).map(comparablePath)).toEqual(found?.slice(1) ?? []);
       }),
-      SEEDED,
+      RUNS,
     );
   });
 
@@ -59,7 +59,7 @@ describe('Patterns of rules', () => {
         );
         expect(coverageOf(list)(text)).toBe(covers(list, text));
       }),
-      SEEDED,
+      RUNS,
     );
   });
 
@@ -75,7 +75,7 @@ describe('Patterns of rules', () => {
             /^\/files\//,
           );
       }),
-      SEEDED,
+      RUNS,
     );
   });
 
@@ -86,7 +86,7 @@ describe('Patterns of rules', () => {
         const { rule } = actionOf(effectiveRulesOf(site, 'h', path), GET)!;
         expect(new URL(locationOf(rule, path, '')!, 'https://h/').host).toBe('h');
       }),
-      SEEDED,
+      RUNS,
     );
   });
 });

@@ -2,7 +2,6 @@ import { describe, expect, it } from 'vitest';
 import { collectGarbage } from '../../../node/platform/garbage.ts';
 import type { DecidedState } from '../../../protocol/consensus/decision/state.ts';
 import { IS_LONG } from '../../support/programs.ts';
-import { inTurn } from '../../support/turns.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 import { BoundsChecker } from './checkers/bounds.ts';
 import { FAULTS, type Fault } from './draw.ts';
@@ -12,7 +11,7 @@ import { Scenario } from './scenario.ts';
 
 const again = (seed: number) => `npm run sim -- --seeds 1 --from ${seed} --verbose`;
 
-/** Seeds that once exposed a bug in the daemon, the simulated world or a checker. Their histories have changed since, so `.ci/run` prefers fresh ones. */
+/** Seeds that once exposed a bug in the daemon, the simulated world or a checker. Their histories have changed since, so only a release runs them. */
 const PINNED = [1, 4, 11, 31, 112, 120, 237, 239, 243, 909, 1000, 1055, 1252, 1548, 2300, 7000081, 20000102];
 /** Seeds that once exposed a bug with a given number of PoPs. */
 const PINNED_SIZES = [
@@ -28,12 +27,9 @@ const NOTICED_WITHIN = 20;
 const RATED_SEEDS = 4;
 
 describe('Simulated cluster', () => {
-  it.runIf(IS_LONG).each(inTurn(PINNED, 2))(
-    'keeps all invariants for seed %i, which once failed',
-    async (seed) => {
-      expect((await new Scenario({ seed }).run()).broken, again(seed)).toBeUndefined();
-    },
-  );
+  it.runIf(IS_LONG).each(PINNED)('keeps all invariants for seed %i, which once failed', async (seed) => {
+    expect((await new Scenario({ seed }).run()).broken, again(seed)).toBeUndefined();
+  });
 
   it.each(PINNED_SIZES)(
     'keeps all invariants for seed %i with %i PoPs, which once failed',
@@ -96,7 +92,7 @@ describe('Simulated cluster', () => {
 });
 
 describe.runIf(IS_LONG)('Cluster simulation', () => {
-  it.each(inTurn(MUTATIONS, 1))('detects the mutation $name', async (mutation) => {
+  it.each(MUTATIONS)('detects the mutation $name', async (mutation) => {
     let [caught, tried] = [0, 0];
     for (; tried < NOTICED_WITHIN && (caught === 0 || tried < RATED_SEEDS); tried += 1)
       caught += (await hunt(mutation, 1, mutation.seed + tried)).caught;

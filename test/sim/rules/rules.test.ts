@@ -1,14 +1,14 @@
 import { describe, expect, it } from 'vitest';
 import { IS_LONG } from '../../support/programs.ts';
-import { seedsInTurn } from '../../support/turns.ts';
+import { seedsUpTo } from '../../support/seed.ts';
 import { reportOf } from './run.ts';
 import { type Outcome, runScenario } from './scenario.ts';
 
-/** Together, these use all of `FEATURES`. `.ci/run` adds fresh seeds. */
+/** Together, these use all of `FEATURES`. `npm run test:release` adds fresh seeds. */
 const USUAL_SEEDS = [4, 6, 8, 3];
 /** A peer holds the slice of a small read, but `verify = "origin"` forbids taking it. */
 const FAILED_ONCE = [1798663811];
-const SEEDS = [...new Set([...USUAL_SEEDS, ...FAILED_ONCE, ...(IS_LONG ? seedsInTurn(32, 4) : [])])];
+const SEEDS = [...new Set([...USUAL_SEEDS, ...FAILED_ONCE, ...(IS_LONG ? seedsUpTo(32) : [])])];
 const FEATURES = [
   'shielded requests',
   'shielded personal responses',

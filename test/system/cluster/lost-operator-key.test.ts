@@ -5,11 +5,10 @@ import { type Daemon, http, scratch, startDaemon } from '../../e2e/daemon.ts';
 import { startOrigin } from '../../e2e/origin.ts';
 import { presage } from '../../support/command.ts';
 import { freePort } from '../../support/ports.ts';
-import { IS_LONG } from '../../support/programs.ts';
 
 const SOON = { timeout: 120_000, interval: 300 };
 
-it.runIf(IS_LONG)('keeps caches, purges, revocations and signed URLs when operator.key is lost', async () => {
+it('keeps caches, purges, revocations and signed URLs when operator.key is lost', async () => {
   const directory = scratch(onTestFinished);
   const at = (...names: string[]) => join(directory, ...names);
   const origin = await startOrigin();

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { measureAndPredict } from './prediction.ts';
 
 // Worth depends on measured latencies, so other tests on the same cores would change what the PoPs evict.
-describe.runIf(process.env.TEST_PREDICTION)('presage simulate', () => {
+describe('presage simulate', () => {
   it('predicts the hit ratio and origin traffic of five daemons with limited storage', async () => {
     const { measured, predicted } = await measureAndPredict();
     expect(Math.abs(measured.hitRatio - predicted.hitRatio)).toBeLessThanOrEqual(0.03);

@@ -3,14 +3,13 @@ import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { startCluster } from '../../e2e/cluster.ts';
 import { type Daemon, http, scratch, until } from '../../e2e/daemon.ts';
 import { startOrigin } from '../../e2e/origin.ts';
-import { IS_LONG } from '../../support/programs.ts';
 
 const HOST = 'files.example';
 const SWEPT = 800;
 /** Several, because the parent of a file has it without a copy. */
 const POPULAR = 8;
 
-it.runIf(IS_LONG)('copies a popular file, but nothing that one client has swept', async () => {
+it('copies a popular file, but nothing that one client has swept', async () => {
   const origin = await startOrigin();
   onTestFinished(() => origin.close());
   const cluster = await startCluster(scratch(onTestFinished), 3, {

@@ -1,8 +1,7 @@
 import { expect, it } from 'vitest';
-import { IS_LONG } from '../../support/programs.ts';
 import { firstRequests, LOADS } from './first-requests.ts';
 
-it.runIf(IS_LONG).each(['ingested', 'signal'])(
+it.each(['ingested', 'signal'])(
   'has nine of ten files in place for their first request: %s',
   async (name) => {
     const { first, hits } = await firstRequests(LOADS[name]!());

@@ -1,5 +1,4 @@
 import { describe } from 'vitest';
-import { IS_LONG } from '../../support/programs.ts';
 import { describeContract } from './contract.ts';
 
-describe.runIf(IS_LONG)('Traffic Server', () => describeContract('ats'));
+describe('Traffic Server', () => describeContract('ats'));

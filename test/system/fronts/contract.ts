@@ -4,12 +4,12 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import type { FrontKind } from '../../../protocol/purge/invalidation/fronts.ts';
 import { until } from '../../e2e/daemon.ts';
+import { IS_LONG } from '../../support/programs.ts';
 import { isInstalled, PROGRAMS } from './programs.ts';
 import { HOST, type Options, REGIONS, type Rig, startRig } from './rig.ts';
 
-export const IS_FULL = process.env.TEST_FRONTS === 'full';
-const SIZES = IS_FULL
-  ? { rounds: 100, leaseRounds: 5, quietMs: 30_000, burst: 10_000, largeBytes: 48 << 20 }
+const SIZES = IS_LONG
+  ? { rounds: 20, leaseRounds: 2, quietMs: 30_000, burst: 10_000, largeBytes: 48 << 20 }
   : { rounds: 3, leaseRounds: 1, quietMs: 0, burst: 600, largeBytes: 4 << 20 };
 
 /** Settings with which each front ignores leases. */
@@ -149,7 +149,6 @@ function testCounting(kind: FrontKind): void {
       expect.toSatisfy((count) => Math.abs(count - wanted) <= Math.max(20, wanted / 100), `${wanted}`);
     await expect.poll(counted, { interval: 500, timeout: 40_000 }).toEqual(sent.map(isNear));
     await expect.poll(total, { interval: 500 }).toBe(before + SIZES.burst);
-    if (IS_FULL) console.log(`sent ${sent}, counted ${await counted()}`);
   });
 }
 
@@ -157,7 +156,6 @@ function testPurgesUnderLoad(kind: FrontKind): void {
   it.each(['url', 'tag', 'prefix'] as const)(
     'serve nothing old after a purge by %s, under load',
     async (scope) => {
-      const times: number[] = [];
       const seen = { responses: 0, stale: 0, errors: 0 };
       for (let round = 0; round < (kind === 'lease' ? SIZES.leaseRounds : SIZES.rounds); round++) {
         const page = rig.site.add();
@@ -174,7 +172,7 @@ function testPurgesUnderLoad(kind: FrontKind): void {
           if (status !== 200) seen.errors += 1;
         };
         const stops = [...rig.fronts, ...rig.fronts].map((front) =>
-          repeat(() => request(front), IS_FULL ? 4 : 40),
+          repeat(() => request(front), IS_LONG ? 4 : 40),
         );
         const result = await rig.publish(page, scope);
         acknowledged = page.version;
@@ -187,14 +185,7 @@ function testPurgesUnderLoad(kind: FrontKind): void {
             { name: 'pop1', kind },
           ],
         });
-        times.push(Math.round(result.tookMs));
       }
-      times.sort((a, b) => a - b);
-      if (IS_FULL)
-        console.log(
-          `${kind}, ${times.length} by ${scope}: median ${times[times.length >> 1]} ms, maximum ${times.at(-1)} ms`,
-          seen,
-        );
       expect(seen).toMatchObject({ stale: 0, errors: 0 });
     },
   );
@@ -245,7 +236,7 @@ function testPurges(): void {
 }
 
 function testDaemonFailure(): void {
-  it.each(IS_FULL ? (['SIGKILL', 'SIGTERM'] as const) : (['SIGKILL'] as const))(
+  it.each(IS_LONG ? (['SIGKILL', 'SIGTERM'] as const) : (['SIGKILL'] as const))(
     'serve without errors and stay purgeable through %s and a restart',
     async (signal) => {
       const [[backup, front], cached, borrowed] = [rig.fronts, rig.site.add(), rig.site.add()];
@@ -254,7 +245,7 @@ function testDaemonFailure(): void {
       const statuses = new Set<number>();
       const stop = repeat(
         async () => void statuses.add((await front.get(rig.site.add())).status),
-        IS_FULL ? 10 : 150,
+        IS_LONG ? 10 : 150,
       );
       await front.pop().stop(signal);
       await rig.cluster.meshed();

@@ -3,9 +3,8 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import { http, scratch, startDaemon, until } from '../../e2e/daemon.ts';
-import { IS_FULL } from './contract.ts';
 
-it.runIf(IS_FULL)('a daemon counts 10,000 log lines per second across a rotation', async () => {
+it('a daemon counts 10,000 log lines per second across a rotation', async () => {
   const directory = scratch(onTestFinished);
   const log = join(directory, 'hits.log');
   writeFileSync(log, '');
@@ -25,5 +24,4 @@ it.runIf(IS_FULL)('a daemon counts 10,000 log lines per second across a rotation
   const metrics = async () =>
     (await http({ socketPath: join(directory, 'rpc.sock'), path: '/metrics' })).text;
   await expect.poll(metrics, { interval: 500, timeout: 200_000 }).toContain('{outcome="counted"} 50000\n');
-  console.log(`50,000 lines were written in 5 s, and counted after ${Date.now() - startedAt} ms`);
 });

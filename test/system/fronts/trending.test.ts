@@ -2,7 +2,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { until } from '../../e2e/daemon.ts';
-import { IS_FULL } from './contract.ts';
 import { isInstalled } from './programs.ts';
 import { REGIONS, SPEED, startRig } from './rig.ts';
 
@@ -10,38 +9,31 @@ import { REGIONS, SPEED, startRig } from './rig.ts';
 const EPOCH_MS = 30_000;
 const SENT = [500, 300, 200];
 
-it.runIf(IS_FULL && isInstalled('nginx'))(
-  '`trending` matches a load from three regions behind nginx',
-  async () => {
-    const { site, fronts } = await startRig(
-      'nginx',
-      (cleanup) => onTestFinished(async () => void (await cleanup())),
-      `${EPOCH_MS}ms`,
+it.runIf(isInstalled('nginx'))('`trending` matches a load from three regions behind nginx', async () => {
+  const { site, fronts } = await startRig(
+    'nginx',
+    (cleanup) => onTestFinished(async () => void (await cleanup())),
+    `${EPOCH_MS}ms`,
+  );
+  const trending = () => fronts[0].pop().rpc<Result<'trending'>>('trending');
+  await until('the usual demand is known', async () => (await sleep(1_000).then(trending)).learningMs === 0);
+  const page = site.add();
+  // A trend needs a rise in two epochs. As with DNS, each region uses one PoP.
+  for (const share of [0.1, 1]) {
+    await sleep(EPOCH_MS - (Date.now() % EPOCH_MS) + 2_000);
+    const clients = REGIONS.flatMap((region) =>
+      Array.from({ length: 10 }, async () => {
+        for (let count = 0; count < (share * SENT[region]!) / 10; count++)
+          await fronts[region % 2]!.get(page, { region });
+      }),
     );
-    const trending = () => fronts[0].pop().rpc<Result<'trending'>>('trending');
-    await until(
-      'the usual demand is known',
-      async () => (await sleep(1_000).then(trending)).learningMs === 0,
-    );
-    const page = site.add();
-    // A trend needs a rise in two epochs. As with DNS, each region uses one PoP.
-    for (const share of [0.1, 1]) {
-      await sleep(EPOCH_MS - (Date.now() % EPOCH_MS) + 2_000);
-      const clients = REGIONS.flatMap((region) =>
-        Array.from({ length: 10 }, async () => {
-          for (let count = 0; count < (share * SENT[region]!) / 10; count++)
-            await fronts[region % 2]!.get(page, { region });
-        }),
-      );
-      await Promise.all(clients);
-    }
-    await expect
-      .poll(async () => (await trending()).resources, { interval: 500, timeout: 3 * EPOCH_MS })
-      .toHaveLength(3);
-    const resources = (await trending()).resources.toSorted((a, b) => a.region.localeCompare(b.region));
-    const counted = resources.map(({ perMinute }) => (perMinute * EPOCH_MS * SPEED) / 60_000);
-    console.log(`sent ${SENT}, trending ${counted}`);
-    expect(resources.map(({ region }) => region)).toEqual(['r0', 'r1', 'r2']);
-    for (const at of REGIONS) expect(Math.abs(counted[at]! / SENT[at]! - 1)).toBeLessThan(0.01);
-  },
-);
+    await Promise.all(clients);
+  }
+  await expect
+    .poll(async () => (await trending()).resources, { interval: 500, timeout: 3 * EPOCH_MS })
+    .toHaveLength(3);
+  const resources = (await trending()).resources.toSorted((a, b) => a.region.localeCompare(b.region));
+  const counted = resources.map(({ perMinute }) => (perMinute * EPOCH_MS * SPEED) / 60_000);
+  expect(resources.map(({ region }) => region)).toEqual(['r0', 'r1', 'r2']);
+  for (const at of REGIONS) expect(Math.abs(counted[at]! / SENT[at]! - 1)).toBeLessThan(0.01);
+});

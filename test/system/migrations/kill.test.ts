@@ -5,14 +5,13 @@ import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 import { loadConfig } from '../../../node/config/config.ts';
 import { http, scratch, startDaemon } from '../../e2e/daemon.ts';
-import { IS_LONG } from '../../support/programs.ts';
 import { FirstRelease, HOST } from './first-release.ts';
 import { FINISHED, killRepeatedly } from './kills.ts';
 
 const RESPONSES = 6_000;
 const KILLS = 8;
 
-it.runIf(IS_LONG)('a migration loses no response and no purge, however often it is killed', async () => {
+it('a migration loses no response and no purge, however often it is killed', async () => {
   const dataDir = scratch(onTestFinished);
   const bodies = Array.from({ length: RESPONSES }, (_, number) =>
     randomBytes(number % 100 === 0 ? 1_200_000 : number % 50 === 0 ? 300_000 : 500),

@@ -1,3 +1,4 @@
+import { IS_LONG } from '../../support/programs.ts';
 import { compare } from './harness/compare.ts';
 import { django } from './scenarios/django.ts';
 import { dokuwiki } from './scenarios/dokuwiki.ts';
@@ -13,9 +14,9 @@ import { wordpress, wordpressEditor } from './scenarios/wordpress.ts';
 
 compare([
   next,
-  wordpress,
+  { ...wordpress, isOperated: IS_LONG },
   wordpressEditor,
-  django,
+  { ...django, isOperated: IS_LONG },
   flaskLogin,
   vite,
   longPolling,

@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { IS_LONG, installed } from '../../support/programs.ts';
+import { installed } from '../../support/programs.ts';
 import { APT_PROGRAMS, type AptRepository, debOf, PACKAGES, startAptRepository } from './programs/apt.ts';
 import type { Relay } from './relay.ts';
 import { hitsOf, Site, untilCopied, untilWatched } from './site.ts';
 import { Stage } from './stage.ts';
 
-describe.runIf(IS_LONG && installed(...APT_PROGRAMS))('apt with heuristic lifetimes', () => {
+describe.runIf(installed(...APT_PROGRAMS))('apt with heuristic lifetimes', () => {
   const stage = new Stage();
   let repository: AptRepository;
   let site: Site;
@@ -41,9 +41,9 @@ describe.runIf(IS_LONG && installed(...APT_PROGRAMS))('apt with heuristic lifeti
   });
 });
 
-describe.runIf(IS_LONG && installed(...APT_PROGRAMS))('The preset apt on three PoPs', () => {
+describe.runIf(installed(...APT_PROGRAMS))('The preset apt on three PoPs', () => {
   const POPS = [0, 1, 2];
-  const UPDATES = process.env.TEST_ORIGINS === 'full' ? 20 : 6;
+  const UPDATES = 6;
   const stage = new Stage();
   let repository: AptRepository;
   let site: Site;

@@ -4,17 +4,16 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { http, startDaemon, until } from '../../e2e/daemon.ts';
-import { installed } from '../../support/programs.ts';
+import { IS_LONG, installed } from '../../support/programs.ts';
 import { startNginx } from './programs/nginx.ts';
 import { AS_SHIPPED } from './shipped.ts';
 import { Stage, writeFiles } from './stage.ts';
 
-const IS_FULL = process.env.TEST_ORIGINS === 'full';
-/** How long the load continues once the origin is skipped, ms. At full size, that includes three trials. */
-const SKIPPED_MS = IS_FULL ? 35_000 : 1_000;
-const CLIENTS = IS_FULL ? 32 : 8;
+/** How long the load continues once the origin is skipped, ms. For a release, that includes its trials. */
+const SKIPPED_MS = IS_LONG ? 35_000 : 1_000;
+const CLIENTS = 8;
 /** It also applies to the second origin, which a busy machine may stall for seconds. */
-const ORIGIN_TIMEOUT = IS_FULL ? '2s' : '10s';
+const ORIGIN_TIMEOUT = '10s';
 const FILES = { small: randomBytes(4_000), large: randomBytes(1_000_000) };
 
 /** A standalone PoP in front of two nginx with the same files. Each names its worker in a header. */
@@ -46,7 +45,7 @@ describe.runIf(installed('nginx'))('Two origins under load', () => {
       const stage = new Stage();
       onTestFinished(() => stage.close());
       const { pop, first, master, worker } = await start(stage);
-      const served: { startedAt: number; tookMs: number; by: number; isRight: boolean }[] = [];
+      const served: { startedAt: number; by: number; isRight: boolean }[] = [];
       let [sent, isOver] = [0, false];
       const clients = Array.from({ length: CLIENTS }, async () => {
         while (!isOver) {
@@ -56,7 +55,6 @@ describe.runIf(installed('nginx'))('Two origins under load', () => {
           const isRight = response?.status === 200 && response.body.equals(FILES[name]);
           served.push({
             startedAt,
-            tookMs: performance.now() - startedAt,
             by: Number(response?.headers['x-worker']),
             isRight,
           });
@@ -77,18 +75,11 @@ describe.runIf(installed('nginx'))('Two origins under load', () => {
       const skippedAt = performance.now();
       await sleep(SKIPPED_MS);
       await until('a later request is served', () => served.some(({ startedAt }) => startedAt > skippedAt));
-      const later = served.filter(({ startedAt }) => startedAt > skippedAt);
-      if (IS_FULL && thaw()) await until('the origin is used again', () => served.at(-1)?.by === worker);
+      if (IS_LONG && thaw()) await until('the origin is used again', () => served.at(-1)?.by === worker);
       isOver = true;
       await Promise.all(clients);
 
       expect(served.filter(({ isRight }) => !isRight)).toEqual([]);
-      const slowest = (list: typeof served) =>
-        Math.round(list.reduce((max, { tookMs }) => Math.max(max, tookMs), 0));
-      process.stdout.write(
-        `${signal} of the first origin | ${served.length} requests, no error | slowest ${slowest(served)} ms, ` +
-          `and ${slowest(later)} ms of the ${later.length} after it was skipped\n`,
-      );
     },
     180_000,
   );

@@ -5,7 +5,7 @@ import { type CheckResults, printChecks } from '../../../node/admin/rpc/results/
 import { presetText } from '../../../node/cluster/presets.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import type { HttpResponse } from '../../e2e/daemon.ts';
-import { IS_LONG, installed } from '../../support/programs.ts';
+import { installed } from '../../support/programs.ts';
 import type { Program } from './harness/program.ts';
 import { Reader } from './programs/browsers.ts';
 import { ADMIN, HOST } from './programs/wordpress.ts';
@@ -86,7 +86,7 @@ const MISTAKES: Record<string, Mistake> = {
 const viewOf = ({ status, text }: HttpResponse): string => `${status} ${text.replace(/[\da-f]{32}/g, '')}`;
 const say = (...lines: string[]) => process.stdout.write(`${lines.join('\n')}\n`);
 
-describe.runIf(IS_LONG)('A wrong rule before real software, on two PoPs', () => {
+describe('A wrong rule before real software, on two PoPs', () => {
   const stage = new Stage();
   const builds = new Map<Program, unknown>();
   let site: Site;

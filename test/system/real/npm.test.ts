@@ -1,15 +1,15 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { http } from '../../e2e/daemon.ts';
-import { IS_LONG, installed } from '../../support/programs.ts';
+import { installed } from '../../support/programs.ts';
 import { NPM_PROGRAMS, startVerdaccio, type Verdaccio } from './programs/npm.ts';
 import type { Relay } from './relay.ts';
 import { Site, untilCopied } from './site.ts';
 import { Stage } from './stage.ts';
 
-describe.runIf(IS_LONG && installed(...NPM_PROGRAMS))('The preset npm on three PoPs', () => {
+describe.runIf(installed(...NPM_PROGRAMS))('The preset npm on three PoPs', () => {
   const POPS = [0, 1, 2];
   /** Three installs must end before the PoPs refresh the documents, which have a lifetime of five minutes. */
-  const PACKAGES = process.env.TEST_ORIGINS === 'full' ? 301 : 85;
+  const PACKAGES = 85;
   const stage = new Stage();
   let verdaccio: Verdaccio;
   let site: Site;

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { http } from '../../e2e/daemon.ts';
-import { IS_LONG, installed } from '../../support/programs.ts';
+import { installed } from '../../support/programs.ts';
 import { preload } from '../preload/stage.ts';
 import { APT_PROGRAMS, type AptRepository, startAptRepository } from './programs/apt.ts';
 import { startNginx } from './programs/nginx.ts';
@@ -32,7 +32,7 @@ const LAYOUTS = [
   ['lists/x/', { NAME: 'apart', POOL: 'debs', SUITE: 'lists/x', LIST: '.' }],
 ] as const;
 
-describe.runIf(IS_LONG && installed(...APT_PROGRAMS, 'xz'))('apt behind a redirector', () => {
+describe.runIf(installed(...APT_PROGRAMS, 'xz'))('apt behind a redirector', () => {
   const stage = new Stage();
   let repository: AptRepository;
   let site: Site;
@@ -100,7 +100,7 @@ describe.runIf(IS_LONG && installed(...APT_PROGRAMS, 'xz'))('apt behind a redire
   });
 });
 
-describe.runIf(IS_LONG && installed('nginx', 'npm', 'tar'))('Files on nginx', () => {
+describe.runIf(installed('nginx', 'npm', 'tar'))('Files on nginx', () => {
   const stage = new Stage();
   let root: string;
   let site: Site;

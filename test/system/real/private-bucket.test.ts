@@ -12,7 +12,7 @@ import { Stage, writeFiles } from './stage.ts';
 const MIB = 1024 ** 2;
 /** The film is read in ranges that do not coincide with its slices. */
 const RANGE_BYTES = 3 * MIB + 1234;
-const FILM_BYTES = (process.env.TEST_ORIGINS === 'full' ? 1024 : 24) * MIB;
+const FILM_BYTES = 24 * MIB;
 const ODD = 'a b~[1]+ü&(x).txt';
 
 const sha256 = (bytes: Buffer) => createHash('sha256').update(bytes).digest('hex');

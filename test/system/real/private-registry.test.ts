@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { http } from '../../e2e/daemon.ts';
-import { installed } from '../../support/programs.ts';
+import { IS_LONG, installed } from '../../support/programs.ts';
 import {
   buildImage,
   type Image,
@@ -17,7 +17,6 @@ import { isCheck, Relay } from './relay.ts';
 import { httpPortOf, Site } from './site.ts';
 import { Stage, writeFiles } from './stage.ts';
 
-const IS_FULL = process.env.TEST_ORIGINS === 'full';
 const [ANN, BOB, MIRROR] = ['ann:first', 'bob:second', 'mirror:third-password'];
 const NAME = 'team/app:v1';
 const ACCEPT = 'application/vnd.oci.image.manifest.v1+json';
@@ -114,11 +113,11 @@ describe.runIf(installed(...REGISTRY_PROGRAMS, ...S3_PROGRAMS, 'htpasswd'))(
     it('gives no byte to a client without credentials, with wrong ones, or with revoked ones', async () => {
       writeFileSync(users, readFileSync(users, 'utf8').replace(/^bob:.*$/m, ''));
       // The first PoP remembers Bob for a minute.
-      if (IS_FULL) await sleep(60_000);
+      if (IS_LONG) await sleep(60_000);
       const paths = ['manifests/v1', ...downloads().map((hash) => `blobs/sha256:${hash}`)];
       for (const pop of [0, 1, 2]) {
         site.move(visitor, pop);
-        if (IS_FULL || pop > 0)
+        if (IS_LONG || pop > 0)
           await expect(skopeo(stage, visitor.host, BOB).pull(NAME)).rejects.toThrow(
             /unauthorized|authentication/,
           );

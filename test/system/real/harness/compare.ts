@@ -3,7 +3,6 @@ import type { Result } from '../../../../node/admin/rpc/methods/methods.ts';
 import { startCluster, type TestCluster } from '../../../e2e/cluster.ts';
 import { PRESAGE } from '../../../e2e/daemon.ts';
 import { IS_LONG, installed } from '../../../support/programs.ts';
-import { inTurn } from '../../../support/turns.ts';
 import { Relay } from '../relay.ts';
 import { AS_SHIPPED } from '../shipped.ts';
 import { httpPortOf, untilActivated } from '../site.ts';
@@ -12,16 +11,13 @@ import { Oracle } from './oracle.ts';
 import type { Program } from './program.ts';
 import { Run } from './run.ts';
 
-/** Whether the advice also goes through a trial and `presage apply`, and a last run loses a PoP. */
-const IS_OPERATED = process.env.TEST_OPERATED === '1';
-
 /** Returns the keys of the site in each mode that a program has. The advice is known only after the default run. */
-const modesOf = ({ preset, rules }: Program): Record<string, string> => ({
+const modesOf = ({ preset, rules, isOperated }: Program): Record<string, string> => ({
   default: '',
   ...(preset && { preset: `preset = "${preset}"` }),
   ...(rules && { rules }),
   advised: '',
-  ...(IS_OPERATED && { trial: '', killed: '' }),
+  ...(isOperated && { trial: '', killed: '' }),
 });
 
 /** A site for one run. Its host is a loopback address, so clients need no name server. */
@@ -188,15 +184,7 @@ function withSites(charter: string, sites: Iterable<Site>): string {
 
 /** Declares a test for each program: its scenario must go the same way through a cluster as directly, in every mode. */
 export function compare(all: readonly Program[]): void {
-  const programs = all.filter(
-    (one) =>
-      !one.long ||
-      (IS_LONG &&
-        inTurn(
-          all.filter(({ long }) => long),
-          1,
-        ).includes(one)),
-  );
+  const programs = all.filter(({ long }) => IS_LONG || !long);
   describe.runIf(programs.length > 0)('Through three PoPs as directly', () => {
     const shared = new Stage();
     let starting: Promise<Sites>;
@@ -240,19 +228,19 @@ export function compare(all: readonly Program[]): void {
           for (const [mode, toml] of Object.entries(modesOf(program))) if (toml) await runIn(mode);
         };
         const adopt = async () => {
-          if (!IS_OPERATED) return isNew && sites.change(sites.of(program, 'advised'), advice);
+          if (!program.isOperated) return isNew && sites.change(sites.of(program, 'advised'), advice);
           sites.of(program, 'trial').toml = await sites.advice(sites.of(program, 'default'), 'trialToml');
           sites.of(program, 'advised').toml = advice;
           sites.of(program, 'killed').toml = program.rules ?? advice;
           return sites.apply();
         };
         await Promise.all([given(), adopt()]);
-        if (IS_OPERATED && advice) {
+        if (program.isOperated && advice) {
           await runIn('trial');
           cells.push(`verdicts: ${await sites.verdicts(sites.of(program, 'trial'))}`);
         }
         if (isNew) await runIn('advised');
-        if (IS_OPERATED) await runIn('killed');
+        if (program.isOperated) await runIn('killed');
         cells.push(`advice: ${advice.replaceAll('\n', ' ').slice(0, 200) || 'none'}`);
         process.stdout.write(`origin/client requests | ${program.name} | ${cells.join(' | ')}\n`);
       });

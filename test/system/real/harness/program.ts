@@ -13,7 +13,9 @@ export interface Program<
   readonly preset?: string;
   /** Keys of a site in TOML that the manual recommends. They get a run of their own. */
   readonly rules?: string;
-  /** Whether only `npm run test:long` runs it. */
+  /** Whether the advice also goes through a trial and `presage apply`, and a last run loses a PoP. */
+  readonly isOperated?: boolean;
+  /** Whether only `npm run test:release` runs it. */
   readonly long?: boolean;
   /** Makes what all runs share, such as packages and bundles. */
   build?(stage: Stage): Promise<Built>;

@@ -64,7 +64,6 @@ async function build(stage: Stage, title: string): Promise<string> {
 export const next = program({
   name: 'Next.js',
   needs: ['next', 'chromium'],
-  long: true,
   preset: 'nextjs',
   async build(stage) {
     const [browser, first] = await Promise.all([launchChromium(stage), build(stage, 'First edition')]);

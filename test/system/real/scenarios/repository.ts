@@ -45,7 +45,7 @@ interface Repository extends Pick<Program, 'name' | 'needs' | 'long' | 'preset' 
 
 /**
  * Returns the program for a folder behind nginx, from which users download before and after a new version appears. The
- * clients are slow, so only `npm run test:long` waits for a third version.
+ * clients are slow, so only `npm run test:release` waits for a third version.
  */
 export const repository = ({ add, directives, download, needs, ...rest }: Repository) =>
   program({
