@@ -59,8 +59,6 @@ const EFFECTS: readonly Effect[] = [
 /** Failures inside the daemons that the load itself causes. */
 const ROUTINE: readonly (readonly [kind: RegExp, cause: string])[] = [
   [/CONTENT_FENCED/, 'purge during a fetch'],
-  // Only this response tells a PoP that the origin no longer has the version of a slice.
-  [/^pull_failures ORIGIN_CHANGED/, 'a sliced file was replaced'],
   [
     /^(transfers_refused|chunk_failures|pull_failures|warn: a peer keeps failing.*) CONTENT_MISSING/,
     'peer does not have the chunk yet, or has evicted it',

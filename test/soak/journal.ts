@@ -2,6 +2,7 @@ import { appendFileSync, mkdirSync } from 'node:fs';
 import { availableParallelism, loadavg } from 'node:os';
 import { join } from 'node:path';
 import { causeOf, type Disruption, type Failure } from './causes.ts';
+import { Replacements } from './replacements.ts';
 
 /** Maximum number of failures of one kind and cause that are written to disk. All of them are counted. */
 const EXAMPLES_MAX = 200;
@@ -18,6 +19,7 @@ export interface FailureCount extends Pick<Failure, 'source' | 'kind'> {
 export class Journal {
   readonly directory: string;
   readonly disruptions: Disruption[] = [];
+  readonly replacements = new Replacements();
   readonly #failures = new Map<string, FailureCount>();
   #startedAt: number | undefined;
 
@@ -50,7 +52,7 @@ export class Journal {
   fail(observed: Failure, times = 1): void {
     const failure = { ...observed, load: loadPerCore() };
     const { source, kind } = failure;
-    const cause = causeOf(failure, this.disruptions);
+    const cause = causeOf(failure, this.disruptions) ?? this.replacements.excuse(failure, times);
     const key = `${source} ${kind} ${cause}`;
     const known = this.#failures.get(key) ?? { source, kind, cause, first: failure, count: 0 };
     if (known.count < EXAMPLES_MAX) this.append('errors', { ...failure, times, cause: cause ?? null });

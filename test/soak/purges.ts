@@ -54,7 +54,10 @@ export class Purges {
     const { versions } = this.#site;
     const { scope, step, id } = drawScope();
     const ids = [...versions.keys()].filter((other) => other % step === id % step);
-    for (const each of ids) versions[each] = (versions[each] ?? 0) + 1;
+    for (const each of ids) {
+      versions[each] = (versions[each] ?? 0) + 1;
+      this.#journal.replacements.add(each, since);
+    }
     const params = { ...scope, soft: randomInt(4) === 0, wait: true, timeoutMs: 45_000 };
     const daemon = this.#pops.at(issuer);
     const { acknowledged, missing, tookMs } = await daemon.rpc<PurgeDelivery>('purge', params);

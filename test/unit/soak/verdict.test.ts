@@ -1,5 +1,7 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { scratch } from '../../e2e/daemon.ts';
 import { causeOf, type Disruption, type Failure } from '../../soak/causes.ts';
+import { Journal } from '../../soak/journal.ts';
 import { faultOf } from '../../soak/response-check.ts';
 import type { PopSample, Sample } from '../../soak/sampler.ts';
 import { bodyOf } from '../../soak/site.ts';
@@ -22,6 +24,22 @@ describe('Soak test', () => {
     expect(causeOf(failure, [{ ...crash, kind: 'drain' }])).toBeUndefined();
     for (const change of [{ pop: 2 }, { since: 21 }, { kind: 'stale response' }])
       expect(causeOf({ ...failure, ...change }, [crash])).toBeUndefined();
+  });
+
+  it('accepts ORIGIN_CHANGED once at each PoP, soon after a sliced file was replaced', () => {
+    const journal = new Journal(scratch(onTestFinished));
+    const unexplainedAfter = (pop: number, since: number, times = 1) => {
+      journal.fail({ source: 'metric', kind: 'pull_failures ORIGIN_CHANGED', pop, since }, times);
+      return journal.failures.find(({ cause }) => !cause)?.count;
+    };
+    const [small, sliced] = [7, 199];
+    journal.replacements.add(small, 10);
+    expect(unexplainedAfter(0, 15)).toBe(1);
+    journal.replacements.add(sliced, 20);
+    expect([unexplainedAfter(0, 25), unexplainedAfter(1, 25)]).toEqual([1, 1]);
+    expect([unexplainedAfter(0, 30), unexplainedAfter(2, 700), unexplainedAfter(3, 30, 2)]).toEqual([
+      2, 3, 5,
+    ]);
   });
 
   it.each(['chunk_failures TRANSFER_UNREACHABLE', 'pull_failures CONTENT_PROVENANCE'])(
