@@ -179,3 +179,9 @@ export async function startCluster(
       }),
   };
 }
+
+/** Returns an epoch that does not end within five minutes, because PoPs would then copy files on their own. */
+export function quietEpochS(): number {
+  const lengths = Array.from({ length: 250 }, (_, index) => 600 - index);
+  return lengths.find((seconds) => seconds - ((Date.now() / 1000) % seconds) > 300) ?? 600;
+}

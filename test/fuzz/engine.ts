@@ -4,13 +4,13 @@ import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { Mutation } from './mutation.ts';
 import type { Target } from './target.ts';
 
-/** Time limit of a decoder: a base, plus an amount per KiB of input. Normal times are over 100 times shorter. */
+/** Limit on a decoder's processor time: a base, plus an amount per KiB of input. Normal times are over 100 times shorter. */
 const TIME_MS = 50;
 const TIME_MS_PER_KIB = 4;
 /** Allocation limit of a decoder: a base, plus an amount per byte of input. */
 const HEAP_BYTES = 8 << 20;
 const HEAP_BYTES_PER_BYTE = 500;
-/** Number of repeated measurements after a limit is exceeded, to rule out machine load and garbage collection. */
+/** Number of repeated measurements after a limit is exceeded, to rule out compilation and garbage collection. */
 const MEASURED_AGAIN = 7;
 
 export interface Finding {
@@ -37,7 +37,7 @@ export interface Report {
 export interface FuzzOptions {
   readonly inputs: number;
   readonly seed: number;
-  /** Whether slow inputs count as findings. A busy machine makes any input slow. Default: true. */
+  /** Whether slow inputs count as findings. Default: true. */
   readonly isTimed?: boolean;
   /** Called with each input before it is decoded, to identify one that makes the decoder hang. */
   readonly begin?: (input: Uint8Array) => void;
@@ -82,20 +82,26 @@ async function tracedFailure(target: Target, input: Uint8Array): Promise<string 
   return failure;
 }
 
+/** Processor time of this thread, ms. Unlike the time on a clock, it does not grow while other processes run. */
+function processorMs(): number {
+  const { user, system } = process.threadCpuUsage();
+  return (user + system) / 1000;
+}
+
 const heapBytes = (): number => {
   const { used_heap_size: heap, external_memory: external } = getHeapStatistics();
   return heap + external;
 };
 
-/** Returns the minimum time and the median allocation of several runs. Other load can only add time. */
+/** Returns the minimum time and the median allocation of several runs. */
 async function measure(target: Target, input: Uint8Array): Promise<{ tookMs: number; bytes: number }> {
   let tookMs = Number.POSITIVE_INFINITY;
   const grew: number[] = [];
   for (let again = 0; again < MEASURED_AGAIN; again += 1) {
     const heap = heapBytes();
-    const startedAt = performance.now();
+    const startedAt = processorMs();
     await attempt(target, input);
-    tookMs = Math.min(tookMs, performance.now() - startedAt);
+    tookMs = Math.min(tookMs, processorMs() - startedAt);
     grew.push(heapBytes() - heap);
   }
   grew.sort((a, b) => a - b);
@@ -122,9 +128,9 @@ export async function fuzz(target: Target, options: FuzzOptions): Promise<Report
     const input = inputs < target.seeds.length ? target.seeds[inputs]! : mutation.next();
     options.begin?.(input);
     const heap = heapBytes();
-    const startedAt = performance.now();
+    const startedAt = processorMs();
     const { signature, code, failure } = await attempt(target, input);
-    const tookMs = performance.now() - startedAt;
+    const tookMs = processorMs() - startedAt;
     const heapGrew = heapBytes() - heap;
     if (failure !== undefined) found((await tracedFailure(target, input)) ?? failure, input);
     else if (code === undefined) accepted += 1;

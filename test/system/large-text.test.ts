@@ -25,6 +25,6 @@ it('HTTP threads stop decoding a text once it is known to exceed 8 MiB', async (
     sizes.add((await body.arrayBuffer()).byteLength);
     return headers.etag;
   };
-  await expect.poll(validator, { timeout: 60_000 }).toBe('"plain"');
+  await expect.poll(validator).toBe('"plain"');
   expect([...sizes]).toEqual([TEXT.length]);
 });

@@ -43,7 +43,7 @@ describe.runIf(installed('dpkg-deb'))('The unpacked package', () => {
     const url = `${pop.ready.http}/logo.png`;
     await expect.poll(async () => (await http({ url })).headers['cache-status']).toContain('; hit');
     origin.versions.set('/logo.png', 2);
-    await execute(program, ['purge', '--url', url, '--data-dir', dataDir], options);
+    await execute(program, ['purge', url, '--data-dir', dataDir], options);
     expect((await http({ url })).body).toEqual(bodyOf('/logo.png', 2, 4_000));
     for (const page of ['/', '/dashboard/main.js', '/dashboard/page.css'])
       expect((await http({ url: `http://${rpc}${page}` })).status).toBe(200);

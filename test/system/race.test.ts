@@ -3,6 +3,7 @@ import { canRace, runPlan } from '../bench/race/isolation.ts';
 import type { File, Request } from '../bench/race/loads/load.ts';
 import type { Lane } from '../bench/race/plan.ts';
 import { ALL_POPS, POPS, type World } from '../bench/race/worlds.ts';
+import { quietEpochS } from '../e2e/cluster.ts';
 
 const BESIDE_ORIGIN = 0;
 const HOLDER = 1;
@@ -32,12 +33,6 @@ const NEW = ALL_POPS.map((pop) => request(START_MS, pop, `/new-${pop}`, 8_000));
 const HELD_NEARBY = SIZES.map((size, n) => request(START_MS + 1_000, 2 + n, `/held-${size}`, size));
 const HELD_FAR_AWAY = [request(START_MS + 2_000, BESIDE_ORIGIN, '/held-8000', 8_000)];
 const COUNTED = [...NEW, ...HELD_NEARBY, ...HELD_FAR_AWAY];
-
-/** Returns an epoch that does not end within five minutes, because PoPs would then copy files on their own. */
-function quietEpochS(): number {
-  const lengths = Array.from({ length: 250 }, (_, index) => 600 - index);
-  return lengths.find((seconds) => seconds - ((Date.now() / 1000) % seconds) > 300) ?? 600;
-}
 
 const namesOf = (requests: readonly Request[]) => requests.map(({ path, pop }) => `${path} by ${pop}`).sort();
 

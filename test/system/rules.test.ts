@@ -92,7 +92,7 @@ it.skipIf(!isInstalled('nginx'))('recalls what nginx has cached when a rule chan
   await until('the charter is active', async () => (await charterVersion()) > before, 30_000);
   // The lease lasts a minute.
   const banned = async () => (await front.get(page, { headers: { cookie: 'banned=1' } })).status;
-  await expect.poll(banned, { timeout: 15_000 }).toBe(403);
+  await expect.poll(banned).toBe(403);
   for (let round = 0; round < 3; round++) expect(await front.isHit(page)).toBe(false);
   expect(await banned()).toBe(403);
 });

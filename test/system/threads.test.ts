@@ -134,9 +134,7 @@ describe.skipIf(process.platform !== 'linux')('A daemon with two HTTP threads', 
     const states = async () => (await daemon.rpc<Result<'status'>>('status')).httpThreads;
     const [first, second] = (await connectToEachThread(url, states)) as [Client, Client];
     const store = (path: string) =>
-      expect
-        .poll(async () => (await get(first, path)).headers['cache-status'], { timeout: 20_000 })
-        .toMatch(/; hit/);
+      expect.poll(async () => (await get(first, path)).headers['cache-status']).toMatch(/; hit/);
     const relayed = async () => (await states())[1]?.relayed ?? 0;
     for (const path of ['/film.bin', '/a.css']) await store(path);
     // This breaks all seals.

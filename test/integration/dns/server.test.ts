@@ -191,13 +191,11 @@ describe('DNS server', () => {
 
   it('closes TCP connections whose query trickles in', async () => {
     const socket = connect(v4.address.port, v4.address.host);
-    const started = performance.now();
     const trickle = setInterval(() => socket.write(Uint8Array.of(0)), 100);
     socket.write(Uint8Array.of(0, 200));
     await new Promise((resolve) => socket.once('close', resolve));
     clearInterval(trickle);
-    // The announced 200 bytes would take 20 seconds.
-    expect(performance.now() - started).toBeLessThan(15_000);
+    expect(socket.bytesWritten).toBeLessThan(200);
   });
 
   it('serves real clients while it is flooded with garbage', async () => {

@@ -202,7 +202,7 @@ describe('Client timeout', () => {
     for (let n = 0; n < 3; n++) expect((await get('/a')).bytes.length).toBe(body.length);
     const drip = slowClient('/a');
     const reading = setInterval(() => drip.socket.read(4_096), 100);
-    await expect.poll(() => under.observations.length, { timeout: 30_000 }).toBe(4);
+    await expect.poll(() => under.observations.length).toBe(4);
     clearInterval(reading);
     expect((await drip.rest()).length).toBeLessThan(body.length / 2);
     expect((await get('/a')).bytes.length).toBe(body.length);

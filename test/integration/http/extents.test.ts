@@ -1,5 +1,5 @@
 import { chmodSync, readdirSync, readlinkSync, truncateSync } from 'node:fs';
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { Extent } from '../../../protocol/core/ports/extents.ts';
 import { CONNECTIONS, ExtentRig, type File } from './extent-rig.ts';
@@ -74,7 +74,7 @@ describe.runIf(process.platform === 'linux').each([0, 1])('extents with %i HTTP 
         rig.cool(file);
         await rig.under.blobs.delete(rig.hashOf(file));
         expect(Buffer.concat(await paused.toArray()).equals(file.body)).toBe(true);
-        await vi.waitFor(() => expect(openFiles()).not.toContain(`${path} (deleted)`), 10_000);
+        await expect.poll(openFiles).not.toContain(`${path} (deleted)`);
 
         await rig.under.blobs.put(file.body);
         const response = await rig.open(connection, file);

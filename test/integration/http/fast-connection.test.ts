@@ -45,7 +45,7 @@ class RawClient {
     opened.push(this.socket);
   }
   async until(...parts: string[]): Promise<string> {
-    for (const part of parts) await expect.poll(() => this.text, { timeout: 10_000 }).toContain(part);
+    for (const part of parts) await expect.poll(() => this.text).toContain(part);
     return this.text;
   }
   send(text: string): void {
@@ -55,7 +55,7 @@ class RawClient {
 const get = (path: string, more = '') => `GET ${path} HTTP/1.1\r\nHost: a.test\r\n${more}\r\n`;
 const stored = async (path: string) => {
   const key16 = key16Of(`a.test${path}` as ResourceKey, under.site.secret);
-  await expect.poll(() => under.index.get(key16).length, { timeout: 10_000 }).toBe(1);
+  await expect.poll(() => under.index.get(key16).length).toBe(1);
 };
 const count = (text: string, part: string) => text.split(part).length - 1;
 
@@ -159,8 +159,8 @@ describe('FastConnection', () => {
       bytes += part.length;
     });
     client.socket.resume();
-    await expect.poll(() => under.observations.length, { timeout: 60_000 }).toBe(1009);
-    await expect.poll(() => bytes, { timeout: 10_000 }).toBeGreaterThan(8 * 3_000_000 + 1000 * 200);
+    await expect.poll(() => under.observations.length).toBe(1009);
+    await expect.poll(() => bytes).toBeGreaterThan(8 * 3_000_000 + 1000 * 200);
   }, 90_000);
 
   it('finishes the response in progress when the listener closes', async () => {

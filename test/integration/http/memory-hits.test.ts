@@ -91,7 +91,7 @@ describe('Memory hits', () => {
   async function warmed(path: string): Promise<Client> {
     const client = new Client();
     await client.get(path);
-    await expect.poll(() => under.index.get(key16(path)).length, { timeout: 10_000 }).toBe(1);
+    await expect.poll(() => under.index.get(key16(path)).length).toBe(1);
     for (let time = 0; time < 6; time += 1) await client.get(path);
     return client;
   }
@@ -107,7 +107,7 @@ describe('Memory hits', () => {
       collectGarbage();
       return replica.deref()?.key;
     };
-    await expect.poll(afterCollection, { timeout: 5_000 }).toBeUndefined();
+    await expect.poll(afterCollection).toBeUndefined();
   });
 
   it.each(Object.keys(SIZES))('serves and counts repeated and pipelined requests for %s', async (path) => {

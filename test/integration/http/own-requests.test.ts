@@ -39,7 +39,7 @@ it('HTTP threads report the headers of the clients that they serve', async () =>
   );
   await get('/', { 'accept-language': 'fr' });
   // The first scan loads the parser, so a later one could overtake it.
-  await expect.poll(() => parts, { timeout: 10_000 }).toHaveLength(1);
+  await expect.poll(() => parts).toHaveLength(1);
   await expect
     .poll(
       async () => {

@@ -1,5 +1,5 @@
 import { parse } from 'smol-toml';
-import { afterEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, describe, expect, it } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { NO_SITE, talliesBetween } from '../../../protocol/admin/monitoring/response-counts.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
@@ -43,16 +43,16 @@ describe('Response counts', () => {
     ]`);
     const { responses } = under.edge;
     await send('/');
-    await vi.waitFor(() => expect(responses.read().get('www')).toMatchObject({ requests: 1, bytes: 5 }));
+    await expect.poll(() => responses.read().get('www')).toMatchObject({ requests: 1, bytes: 5 });
     const before = responses.read();
     for (const path of ['/', '/secret', '/old', '/status/404', '/status/500']) await send(path);
     await send('/', 'www.test', 'TRACE');
     await send('/', 'other.test');
-    await vi.waitFor(() =>
-      expect(Object.fromEntries(talliesBetween(before, responses.read()))).toMatchObject({
+    await expect
+      .poll(() => Object.fromEntries(talliesBetween(before, responses.read())))
+      .toMatchObject({
         www: { requests: 6, hits: 1, redirects: 1, clientErrors: 3, serverErrors: 1 },
         [NO_SITE]: { requests: 1, clientErrors: 1 },
-      }),
-    );
+      });
   });
 });

@@ -45,7 +45,7 @@ describe.each([{ supported: true }, { supported: false }])(
     it('delivers all bytes in order across a pause and a half-close', async () => {
       const text = Array.from({ length: 30_000 }, (_, n) => `${n},`).join('');
       client.write(text);
-      await expect.poll(() => received.length, { timeout: 10_000 }).toBe(text.length);
+      await expect.poll(() => received.length).toBe(text.length);
       served.pause();
       // Let reads from before the pause arrive.
       await new Promise((resolve) => setTimeout(resolve, 50));

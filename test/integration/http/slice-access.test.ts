@@ -38,8 +38,7 @@ async function get(path: string, slice: number, more: Record<string, string> = {
   });
   return { status: statusCode, control: headers['cache-control'], text: await body.text() };
 }
-const stored = (count: number) =>
-  expect.poll(() => under.index.replicas.size, { timeout: 30_000 }).toBe(count);
+const stored = (count: number) => expect.poll(() => under.index.replicas.size).toBe(count);
 
 describe.runIf(hasLoopbackNetwork())('Slices of a private site', () => {
   const site = { private: true, accessKeys: [KEY] };

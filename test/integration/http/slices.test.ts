@@ -54,7 +54,7 @@ async function expectRange(start: number, end: number, file: Buffer = FILM, rang
 }
 
 const slices = () => [...under.index.replicas.values()].flat().filter(({ key }) => sliceOf(key));
-const stored = (count: number) => expect.poll(() => slices().length, { timeout: 30_000 }).toBe(count);
+const stored = (count: number) => expect.poll(() => slices().length).toBe(count);
 
 function replicate(slice: Slice) {
   const { edge, site } = under;
@@ -101,7 +101,7 @@ describe('Sliced files', () => {
     await begin();
     await expectRange(0, HEAD_BYTES);
     const { body } = await request(`${under.url}/film`, { headers: { range: 'bytes=0-' } });
-    await expect.poll(() => slices().length, { timeout: 30_000 }).toBeGreaterThan(0);
+    await expect.poll(() => slices().length).toBeGreaterThan(0);
     await sleep(300);
     body.on('error', () => undefined).destroy();
     expect(origin.sentBytes).toBeLessThanOrEqual(5 * MIB);
@@ -240,7 +240,7 @@ describe('Sliced files', () => {
       await expectRange(0, 2, file);
       await expectRange(4, 9, file);
       await expect
-        .poll(() => [...under.index.replicas.values()].flat(), { timeout: 30_000 })
+        .poll(() => [...under.index.replicas.values()].flat())
         .toMatchObject([{ status: 200, size }]);
       expect(origin.sentBytes).toBe(2 + size);
     },

@@ -135,7 +135,7 @@ it('never serves a wrong byte under concurrent origin failures, disk corruption,
   expect(rejections).toEqual([]);
   expect(tally.whole).toBeGreaterThan(40);
   expect(tally.part).toBeGreaterThan(3);
-  await expect.poll(() => readdir(join(under.directory, 'temp')), { timeout: 30_000 }).toEqual([]);
+  await expect.poll(() => readdir(join(under.directory, 'temp'))).toEqual([]);
   expect(hits()).toBeGreaterThan(3);
   expect(under.blobs.usage().diskBytes).toBeLessThanOrEqual(6_000_000);
   await under.close();

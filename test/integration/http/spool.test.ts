@@ -50,14 +50,14 @@ describe('A large miss', () => {
     const all = () => Promise.all(offsets.map(async (at) => digest((await get(`/${at}`)).bytes)));
     const expected = offsets.map((at) => digest(BODY.subarray(at)));
     expect(await all()).toEqual(expected);
-    await expect.poll(() => offsets.flatMap((at) => held(`/${at}`)), { timeout: 20_000 }).toHaveLength(4);
+    await expect.poll(() => offsets.flatMap((at) => held(`/${at}`))).toHaveLength(4);
     expect(await all()).toEqual(expected);
   });
 
   it('is served whole if the store becomes full in its middle', async () => {
     await begin(fromOffset, { blobs: { budgetBytes: 2 * MIB } });
     expect(digest((await get('/0')).bytes)).toBe(digest(BODY));
-    await expect.poll(leftovers, { timeout: 20_000 }).toEqual([]);
+    await expect.poll(leftovers).toEqual([]);
     expect([held('/0'), under.blobs.usage().diskBytes]).toEqual([[], 0]);
   });
 
@@ -69,7 +69,7 @@ describe('A large miss', () => {
     const at = BODY.length - MIB / 2;
     expect(digest((await get(`/${at}`)).bytes)).toBe(digest(BODY.subarray(at)));
     disk.resolve();
-    await expect.poll(() => held(`/${at}`), { timeout: 20_000 }).toHaveLength(1);
+    await expect.poll(() => held(`/${at}`)).toHaveLength(1);
   });
 
   it('is cut for its client and not stored if the origin breaks off', async () => {
@@ -81,7 +81,7 @@ describe('A large miss', () => {
       () => 502,
     );
     expect(status).toBe(502);
-    await expect.poll(leftovers, { timeout: 20_000 }).toEqual([]);
+    await expect.poll(leftovers).toEqual([]);
     expect(held('/a')).toEqual([]);
   });
 });

@@ -45,7 +45,7 @@ async function expectBody(response: ReturnType<typeof open>, expected: Buffer = 
 /** Stores the head and the first slice, so that a download starts without a response of its own. */
 async function storeStart(path = '/film'): Promise<void> {
   await expectBody(open(`0-${MIB - 1}`, {}, path), FILM.subarray(0, MIB));
-  await expect.poll(() => slices().length, { timeout: 20_000 }).toBe(1);
+  await expect.poll(() => slices().length).toBe(1);
   origin.requests.length = 0;
 }
 
@@ -100,7 +100,7 @@ describe.runIf(hasLoopbackNetwork())('The response to a client’s own request',
   it('is stored in slices without another request', async () => {
     await begin();
     await expectBody(open('0-'));
-    await expect.poll(() => slices().length, { timeout: 20_000 }).toBe(13);
+    await expect.poll(() => slices().length).toBe(13);
     expect(origin.requests).toHaveLength(1);
   });
 

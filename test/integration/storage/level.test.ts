@@ -60,7 +60,7 @@ describe('LevelDB database', () => {
     disk.resolve();
     await Promise.all(writes);
     expect(batches).toHaveBeenCalledTimes(2);
-    expect(await vi.waitFor(() => table.get('a'))).toEqual(thing(3));
+    await expect.poll(() => table.get('a')).toEqual(thing(3));
     expect(database.writeFailure).toBeUndefined();
     await database.close();
   });

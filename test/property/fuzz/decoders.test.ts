@@ -59,8 +59,8 @@ describe('Fuzzer', () => {
     const isSlow = first();
     const slow = (input: Uint8Array) => {
       if (!isSlow(input)) return;
-      const until = performance.now() + 200;
-      while (performance.now() < until);
+      const until = process.threadCpuUsage().user + 100_000;
+      while (process.threadCpuUsage().user < until);
     };
     expect(await whatIsFound(slow)).toContain('takes');
     const kept: unknown[] = [];

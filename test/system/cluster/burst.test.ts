@@ -1,5 +1,5 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { startCluster } from '../../e2e/cluster.ts';
+import { quietEpochS, startCluster } from '../../e2e/cluster.ts';
 import { type Daemon, http, scratch, until } from '../../e2e/daemon.ts';
 import { bodyOf, startOrigin } from '../../e2e/origin.ts';
 
@@ -11,7 +11,7 @@ describe('Burst reports', () => {
     onTestFinished(() => origin.close());
     const cluster = await startCluster(scratch(onTestFinished), 3, {
       origin: origin.url,
-      epoch: '10s',
+      epoch: `${quietEpochS()}s`,
       // The detector needs two minutes of demand time to learn a baseline: six seconds at this speed.
       flags: () => ['--clock-speed', '20', '--clock-offset', `${-19 * Date.now()}ms`],
     });
@@ -20,9 +20,7 @@ describe('Burst reports', () => {
     });
     await cluster.meshed();
     const [first, second, third] = cluster.pops as [Daemon, Daemon, Daemon];
-    // If an epoch ends first, the plan mirrors the resource. The test then retries with a new one.
-    let attempt = 0;
-    let path = '/viral/0';
+    const path = '/viral';
     const fetch = (pop: Daemon, wanted: string) =>
       http({ url: `${pop.ready.http}${wanted}`, headers: { host: HOST } });
     const get = (pop: Daemon) => fetch(pop, path);
@@ -46,11 +44,6 @@ describe('Burst reports', () => {
     await until('another PoP serves a speculative replica', async () => {
       for (const pop of [second, third]) {
         const by = await source(pop);
-        if (by === 'plan') {
-          attempt += 1;
-          path = `/viral/${attempt}`;
-          return false;
-        }
         if (by !== 'speculative' || (await speculativeBytes(pop)) === 0) continue;
         const response = await get(pop);
         expect(response.body.equals(bodyOf(path, 1, 4_000))).toBe(true);

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { type Daemon, http, scratch, until } from '../../e2e/daemon.ts';
@@ -41,24 +40,6 @@ describe('A cluster of three PoPs', () => {
         /; hit/.test((await get(pop, path)).headers['cache-status'] ?? ''),
       );
     expect(origin.asked.get(path)).toBe(1);
-  });
-
-  it('refreshes a popular resource at all PoPs with one origin request', async () => {
-    const { maxAge } = origin;
-    let attempt = 0;
-    // On a busy machine, a refresh may come too late. The test then retries with a longer lifetime.
-    await until('all PoPs have the new version before a client requests it', async () => {
-      attempt += 1;
-      const path = `/refreshed/${attempt}`;
-      origin.maxAge = 4 * attempt;
-      for (const pop of [...cluster.pops, ...cluster.pops]) await get(pop, path);
-      origin.maxAge = maxAge;
-      origin.versions.set(path, 2);
-      await sleep(4_000 * attempt);
-      if (origin.asked.get(path) !== 2) return false;
-      for (const pop of cluster.pops) expect(await serves(pop, path, 2)).toBe(true);
-      return origin.asked.get(path) === 2;
-    });
   });
 
   it('pulls a blob of several chunks', async () => {

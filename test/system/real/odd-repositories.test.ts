@@ -81,7 +81,7 @@ describe.runIf(installed(...APT_PROGRAMS, 'xz'))('apt behind a redirector', () =
           target.includes('/by-hash/') &&
           String(headers['user-agent']).endsWith('Presage'),
       );
-    await expect.poll(readLists, { timeout: 60_000 }).not.toEqual([]);
+    await expect.poll(readLists).not.toEqual([]);
 
     await publish('2');
     await untilCopied(pops, [`${url}/${layout.POOL}/app_2_amd64.deb`]);
@@ -166,7 +166,7 @@ describe.runIf(installed('nginx', 'npm', 'tar'))('Files on nginx', () => {
     ];
     await stage.run('npm', ['install', name, ...flags], { cwd: HOME, env: { HOME } });
     await expect
-      .poll(() => site.origin.requests.map(({ target }) => target), { timeout: 30_000 })
+      .poll(() => site.origin.requests.map(({ target }) => target))
       .toEqual(
         expect.arrayContaining([
           `/${name}/-/1.5.0.tgz`,

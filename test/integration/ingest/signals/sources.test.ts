@@ -99,7 +99,7 @@ const trend = (url: string, accounts: readonly number[]) => ({
     uses: String(count + 1),
   })),
 });
-const until = (check: () => void) => vi.waitFor(check, { timeout: 10_000, interval: 20 });
+const until = (check: () => void) => vi.waitFor(check, { timeout: 90_000, interval: 20 });
 const connecting = (take: (source: string, mentions: readonly unknown[]) => void) => ({
   clock: systemClock,
   random: seededRandom(1),

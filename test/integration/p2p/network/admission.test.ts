@@ -152,9 +152,9 @@ describe('Admission of unauthenticated peers', () => {
         connections.push(...(await dialled.then((one) => [one]).catch(() => [])));
       }
     }
-    await pause(500);
-    const open = connections.filter(({ status }) => status === 'open').length;
-    expect(open).toBeLessThanOrEqual(64);
+    await expect
+      .poll(() => connections.filter(({ status }) => status === 'open').length)
+      .toBeLessThanOrEqual(64);
     const second = await pop(operator, { bootstrap: first.addresses() });
     await until('a PoP is admitted', () => second.peers.connected().length === 1);
   });

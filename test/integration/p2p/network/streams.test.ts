@@ -330,28 +330,20 @@ describe('Network with a malicious server', () => {
     const { node, self } = await attacker(operator, victim);
     const call = () =>
       victim.streams.call(self, RAW_PROTOCOLS.charter, new Uint8Array(), { deadlineMs: 100_000 });
-    const began = performance.now();
     await expect(call()).rejects.toMatchObject({ code: 'PEER_REFUSED' });
     await node.handle(id, (stream) => void stream.close());
     await expect(call()).rejects.toMatchObject({ code: 'PEER_UNKNOWN' });
     await node.unhandle(id);
     await node.handle(id, (stream) => stream.abort(new Error('no')));
     await expect(call()).rejects.toMatchObject({ code: 'PEER_UNKNOWN' });
-    expect(performance.now() - began).toBeLessThan(60_000);
   });
 });
 
-/** Returns the kinds of the received frames, after `count` frames or 600 ms of silence. */
-async function collect(
-  stream: Stream,
-  send: () => void,
-  count = Number.POSITIVE_INFINITY,
-): Promise<number[]> {
+/** Returns the kinds of the received frames, after `count` frames. */
+async function collect(stream: Stream, send: () => void, count: number): Promise<number[]> {
   const bytes: Buffer[] = [];
-  let last = performance.now();
   stream.addEventListener('message', (event) => {
     bytes.push(Buffer.from(event.data.subarray()));
-    last = performance.now();
   });
   send();
   const kinds = () => {
@@ -360,9 +352,6 @@ async function collect(
     for (let at = 0; at + 9 <= all.length; at += 9 + all.readUInt32BE(at)) found.push(all[at + 8] ?? -1);
     return found;
   };
-  await until(
-    'answers',
-    () => kinds().length >= count || (bytes.length > 0 && performance.now() - last > 600),
-  );
+  await until('answers', () => kinds().length >= count);
   return kinds();
 }

@@ -1,0 +1,20 @@
+import { expect, it, onTestFinished } from 'vitest';
+import { DistantCluster, FAR, NEAR, NEIGHBOR } from './world.ts';
+
+const ALL = [NEAR, FAR, NEIGHBOR];
+const PATH = '/popular~4000';
+
+it.each(['auto', 'home'] as const)(
+  'one origin request refreshes a popular file at all PoPs, with the shield %s',
+  async (shield) => {
+    const cluster = await DistantCluster.start({ shield }, 'on');
+    onTestFinished(() => cluster.stop());
+    cluster.origin.cacheControl = 'max-age=60';
+    for (const _ of [1, 2, 3]) await cluster.get(PATH, ...ALL);
+    Object.assign(cluster.origin, { cacheControl: 'max-age=3600', version: 2, requests: 0 });
+    await cluster.wait(60_000);
+    expect(cluster.origin.requests).toBe(1);
+    expect(await cluster.get(PATH, ...ALL)).toMatchObject(ALL.map(() => ({ isWhole: true })));
+    expect(cluster.origin.requests).toBe(0);
+  },
+);
