@@ -1,6 +1,5 @@
 import type { Admission, AdmissionVerdict, Arrived, Refusal } from './admission/admission.ts';
-import type { Admitted, Exchange } from './admission/exchange.ts';
-import { takesHints } from './admission/exchange.ts';
+import { type Admitted, type Exchange, takesHints } from './admission/exchange.ts';
 import type { Cache, Found } from './cache/cache.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { PendingLease } from './cache/lease-issuer.ts';

@@ -37,3 +37,5 @@ export function cookieNamesIn(line: string): string[] {
     if (cookie.trim() !== '') names.push(cookie.slice(0, Math.max(0, cookie.indexOf('='))).trim());
   return names;
 }
+
+export const nameInSetCookie = (line: string): string => cookieNamesIn(line)[0] ?? '';

@@ -3,8 +3,7 @@ import type { EdgeRequest, Resolved } from '../admission/request.ts';
 import { INVALID } from '../semantics/directives.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { EdgeContext, HitContext } from './context.ts';
-import type { Aged, StoredResponse } from './stored-response.ts';
-import { isFromFuture } from './stored-response.ts';
+import { type Aged, isFromFuture, type StoredResponse } from './stored-response.ts';
 
 /** A stored response that matches a request. */
 export interface Selected {

@@ -110,9 +110,9 @@ export class Cacheability {
     this.#setStreak(resolved, Math.min(STREAK_MAX, this.#streakOf(resolved) + 1));
   }
 
-  /** Whether similar URLs have had reusable responses. */
+  /** Whether the last success of a similar URL was reusable. */
   resemblesReusable(resolved: Resolved): boolean {
-    return this.#streakOf(resolved) < 0;
+    return this.#streakOf(resolved) === CREDIT;
   }
 
   /** Whether the path of a URL has had successes with other queries, and none of them could be reused. */

@@ -8,8 +8,7 @@ import { type FetchTicket, isParticular, type Replica } from '../../../protocol/
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/core/wire/http-metadata.ts';
 import type { Discarded } from '../../../protocol/replication/parent-messages.ts';
-import type { Requester } from '../admission/quotas.ts';
-import { ABANDONED } from '../admission/quotas.ts';
+import { ABANDONED, type Requester } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { heldAfterFailure } from '../cache/lookup.ts';
 import type { FetchedAhead } from '../cache/observation.ts';

@@ -1,6 +1,5 @@
 import { isAnalyticsCookie } from '../../../protocol/sites/analytics-cookies.ts';
-import { cookieNamesIn } from '../admission/lane.ts';
-import type { Reply } from '../cache/reply.ts';
+import { cookieNamesIn, nameInSetCookie } from '../admission/lane.ts';
 import { type Fields, firstOf, linesOf } from '../semantics/fields.ts';
 import { CREDENTIALS } from '../semantics/request-fields.ts';
 import { personalOf } from '../semantics/variants.ts';
@@ -8,7 +7,7 @@ import type { PersonalRequest, SharedRequest } from './fill.ts';
 
 // Even a GET can change something: the origin may replace the session that it gets, and end the old one. So a request with
 // a session is never sent in the background, and its client waits for the response. If a stored response takes the place
-// of that one, as after a 503, the client still gets its cookies.
+// of that one, as after a 503, the client still gets its cookies (`withCookiesOf`).
 
 /** Whether the origin gets a credential, an unknown header, or a cookie that is not for analytics. `names` are those in Vary. */
 export function carriesSession(
@@ -24,19 +23,9 @@ export function carriesSession(
   );
 }
 
-const nameIn = (setCookie: string): string => cookieNamesIn(setCookie)[0] ?? '';
-
 /** Whether the client must get the cookies of a response. A request that has lost some may have begun a guest's session. */
 export function renewsSession(sent: PersonalRequest, response: Fields): boolean {
-  const names = linesOf(response, 'set-cookie').map(nameIn);
+  const names = linesOf(response, 'set-cookie').map(nameInSetCookie);
   const isKept = (name: string) => cookieNamesIn(firstOf(sent.headers, 'cookie') ?? '').includes(name);
   return names.length > 0 && (!sent.stripped || names.every(isKept));
-}
-
-/** Adds the cookies of an `earlier` response for the same client, unless the reply has newer values. */
-export function withCookiesOf(reply: Reply, earlier: Fields): Reply {
-  const { fields, personal = [] } = reply;
-  const newer = linesOf([...fields, ...personal], 'set-cookie').map(nameIn);
-  const cookies = earlier.filter(([name, value]) => name === 'set-cookie' && !newer.includes(nameIn(value)));
-  return cookies.length > 0 ? { ...reply, personal: [...cookies, ...personal], isPrivate: true } : reply;
 }

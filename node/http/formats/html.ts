@@ -2,8 +2,7 @@ import { extensionPattern } from '../../../protocol/sites/file-types.ts';
 import { scanCss } from './css.ts';
 import { isLoaded } from './links.ts';
 import { type Attributes, MarkupParser } from './markup.ts';
-import type { Blocker, Scanner } from './outline.ts';
-import { absolute, type Outline } from './outline.ts';
+import { absolute, type Blocker, type Outline, type Scanner } from './outline.ts';
 
 /** Elements whose content browsers do not load. */
 const INERT = new Set(['template', 'noscript']);

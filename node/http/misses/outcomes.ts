@@ -25,14 +25,12 @@ import type { OriginResponse } from '../origins/origin.ts';
 import { passedReply } from '../proxy/pass.ts';
 import { forwardRead, passRange } from '../proxy/reads.ts';
 import { codingOf } from '../semantics/fields.ts';
-import type { CodedResponse } from '../semantics/offered-codings.ts';
-import { offerOf, widenedFor } from '../semantics/offered-codings.ts';
+import { type CodedResponse, offerOf, widenedFor } from '../semantics/offered-codings.ts';
 import { parseRanges, rangeIn } from '../semantics/ranges.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { evaluate, revalidationFields } from '../semantics/validators.ts';
 import { mayServeCommon, variantFor } from '../semantics/variants.ts';
-import type { RequestLines } from '../semantics/vary.ts';
-import { variantOf } from '../semantics/vary.ts';
+import { type RequestLines, variantOf } from '../semantics/vary.ts';
 import type { MarkerKeeper } from './markers.ts';
 import { joinBriefly, type PersonalWaiter } from './personal-wait.ts';
 

@@ -1,8 +1,7 @@
 import { hasFileTrait, namesFile } from '../../../protocol/sites/file-types.ts';
 import { isCompressible } from './codings.ts';
 import { type Fields, firstOf, linesOf } from './fields.ts';
-import type { RequestLines } from './vary.ts';
-import { canonicalEncodings } from './vary.ts';
+import { canonicalEncodings, type RequestLines } from './vary.ts';
 
 // A client's request offers the origin no coding that this client does not accept. Its response may be unstorable, and so
 // cannot be fetched again if an encoder has spoiled it, or holds back the events of a stream.

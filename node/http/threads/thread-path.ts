@@ -1,6 +1,5 @@
 import { PIECE_BYTES } from '../../../protocol/core/ports/extents.ts';
-import type { SlicedFile } from '../../../protocol/core/slices.ts';
-import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
+import { SLICE_BYTES, type SlicedFile } from '../../../protocol/core/slices.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
 import type { Admitted } from '../admission/exchange.ts';
 import type { EdgeRequest } from '../admission/request.ts';

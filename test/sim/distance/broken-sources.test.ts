@@ -59,7 +59,7 @@ describe.each(['parent', 'holder'])('A download from a %s', (source) => {
   it.each(runs)('that %s is completed, with seed %i', async (fault, seed) => {
     const draws = new SeededDraws(seed);
     const size = draws.pick(SIZES);
-    const path = `/films/1~${size}`;
+    const path = `/films/1~${size}.mp4`;
     const pop = await start(source, path, draws.pick([true, false]));
     expect(await download(path, draws.pick([1, 500_000, 1_500_000]), () => FAULTS[fault](pop))).toEqual([
       1, 1, 1,
@@ -69,7 +69,7 @@ describe.each(['parent', 'holder'])('A download from a %s', (source) => {
   });
 
   it('is cut if the next source has other bytes, and no validator', async () => {
-    const path = '/films/1~24000000';
+    const path = '/films/1~24000000.mp4';
     const pop = await start(source, path, false);
     const change = () => {
       cluster.origin.version = 2;
@@ -81,7 +81,7 @@ describe.each(['parent', 'holder'])('A download from a %s', (source) => {
   });
 
   it.each(SIZES)('of %i bytes leaves no old byte behind a purge in its middle', async (size) => {
-    const path = `/films/1~${size}`;
+    const path = `/films/1~${size}.mp4`;
     await start(source, path, true);
     const versions = await download(path, 1, () => {
       cluster.origin.version = 2;

@@ -76,9 +76,9 @@ describe('A large file', () => {
 
   it('with a crowd at all PoPs is requested once', async () => {
     await startWarm();
-    await crowd(`/releases/1~${LARGE_BYTES}`);
+    await crowd(`/releases/1~${LARGE_BYTES}.mp4`);
     expect(cluster.origin).toMatchObject({ requests: 1, bytes: LARGE_BYTES });
-    await crowd(`/releases/2~${LARGE_BYTES}`);
+    await crowd(`/releases/2~${LARGE_BYTES}.mp4`);
     expect(cluster.origin).toMatchObject({ requests: 1, bytes: LARGE_BYTES });
   });
 
@@ -93,9 +93,9 @@ describe('A large file', () => {
   it('that the origin sends slowly, and only once, arrives and is stored', async () => {
     await startWarm();
     Object.assign(cluster.origin, { pieceMs: 250, admits: () => cluster.origin.requests === 1 });
-    await crowd(`/releases/1~${LARGE_BYTES}`);
+    await crowd(`/releases/1~${LARGE_BYTES}.mp4`);
     expect(cluster.origin).toMatchObject({ requests: 1, bytes: LARGE_BYTES });
-    await crowd(`/releases/1~${LARGE_BYTES}`);
+    await crowd(`/releases/1~${LARGE_BYTES}.mp4`);
     expect(cluster.origin.requests).toBe(0);
   });
 

@@ -1,4 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest';
+import { STALE_HOST } from '../cluster/operator.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR } from './world.ts';
 
 let cluster: DistantCluster;
@@ -45,6 +46,15 @@ describe('A crowd at three PoPs', () => {
     },
   );
 
+  it('costs one request if the origin takes longer than the lifetime', async () => {
+    cluster = await DistantCluster.start({ shield: 'home' });
+    await cluster.warm('a');
+    const date = new Date(cluster.running(NEAR).edge.core.context.deps.clock.now()).toUTCString();
+    Object.assign(cluster.origin, { cacheControl: 'max-age=2', fields: [['date', date]], state: 'slow' });
+    await waits('/a/page~100');
+    expect(cluster.origin.requests).toBe(1);
+  });
+
   it('is served after one interval if the first request hangs, also for an expired page', async () => {
     cluster = await DistantCluster.start({ shield: 'home' });
     cluster.origin.cacheControl = 'max-age=10, must-revalidate';
@@ -81,8 +91,17 @@ describe('A crowd at one PoP', () => {
 
   it('goes at once if the response has expired on its way', async () => {
     cluster = await DistantCluster.start({ shield: 'off' });
-    Object.assign(cluster.origin, { cacheControl: 'max-age=1', state: 'slow' });
+    Object.assign(cluster.origin, { cacheControl: 'max-age=2', fields: [['age', '1']], state: 'slow' });
     expect((await waits('/a~100', crowdAt(NEAR))).at(-1)).toBeLessThan(7_000);
+  });
+
+  it('does not wait for a marker while the URL needs its sessions', async () => {
+    cluster = await DistantCluster.start({ shield: 'off' });
+    cluster.headers = ['cookie', 'session=1'];
+    cluster.origin.admits = (headers) => headers.has('cookie');
+    cluster.origin.faultOf = () => ({ delayMs: 800 });
+    expect((await waits('/me~100', crowdAt(NEAR))).at(-1)).toBeLessThan(2_500);
+    for (const _ of [1, 2]) expect((await waits('/me~100', crowdAt(NEAR))).at(-1)).toBeLessThan(900);
   });
 
   it('does not inherit the failure of its first request', async () => {
@@ -94,6 +113,24 @@ describe('A crowd at one PoP', () => {
 });
 
 describe('A parent', () => {
+  it.each([
+    ['/unlock?pin=1', [], false],
+    ['/unlock/1234', [{ name: 'all', path: ['/*'], lifetime: '1h' }], false],
+    ['/photo.jpg?pin=1', [], false],
+    ['/new/clip.mp4', [], true],
+    ['/files/1234', [{ name: 'files', path: ['/files/*'], lifetime: '1h' }], true],
+    ['/a/similar', [], true],
+  ])('is asked for %s under %j: %s', async (path, rules, isAsked) => {
+    cluster = await DistantCluster.start({ shield: 'auto', rules });
+    await cluster.warm('a', 1_000_000);
+    cluster.origin.faultOf = () => ({ status: 403 });
+    cluster.origin.requests = 0;
+    await cluster.finish(
+      cluster.pop(FAR).request({ host: STALE_HOST, path, address: '192.0.2.1', headers: [] }),
+    );
+    expect(cluster.origin.requests).toBe(isAsked ? 2 : 1);
+  });
+
   it.each([401, 403, 429, 451, 503])(
     'that gets %i fails no client of its child, which skips and names it',
     async (status) => {
@@ -139,9 +176,9 @@ describe('A parent', () => {
     cluster = await DistantCluster.start();
     await cluster.warm('a');
     cluster.origin.state = 'personal';
-    for (const [listener, pop] of [NEAR, FAR].entries()) {
+    for (const listener of [1, 2]) {
       await waits(`/radio~1000000?listener=${listener}`, [FAR]);
-      expect(cluster.origin.last?.pop).toBe(pop);
+      expect(cluster.origin.last?.pop).toBe(FAR);
     }
   });
 });

@@ -114,7 +114,7 @@ describe('A parent', () => {
 
   it('streams the slices of a copy whose pulls have timed out, instead of leaving them to the origin', async () => {
     await start();
-    const path = '/films/1~12000000';
+    const path = '/films/1~12000000.mp4';
     await cluster.get(path, NEAR);
     cluster.origin.requests = 0;
     const { edge, sites, puller } = cluster.running(FAR);
@@ -141,12 +141,12 @@ describe('A parent', () => {
   it('that dies is replaced by the same PoP for all, which requests only the rest', async () => {
     await start();
     cluster.crash(NEAR, 700);
-    expect(await cluster.get('/films/1~24000000', FAR, NEIGHBOR)).toMatchObject([
+    expect(await cluster.get('/films/1~24000000.mp4', FAR, NEIGHBOR)).toMatchObject([
       { isWhole: true },
       { isWhole: true },
     ]);
     expect(new Map(cluster.origin.last?.headers).get('range')).toMatch(/^bytes=\d/);
-    await cluster.get('/films/2~3000000', FAR, NEIGHBOR);
+    await cluster.get('/films/2~3000000.mp4', FAR, NEIGHBOR);
     expect(cluster.origin.requests).toBe(1);
   });
 
@@ -164,25 +164,25 @@ describe('A parent', () => {
 
   it('that has not heard of a purge yet cannot bring the old file back', async () => {
     await start();
-    await cluster.get('/films/1~3000000', NEAR);
+    await cluster.get('/films/1~3000000.mp4', NEAR);
     cluster.origin.version = 2;
     // The purge takes a second, and the request overtakes it.
     for (const pop of [FAR, NEIGHBOR]) cluster.network.links.slow(pop, NEAR, 1_000);
     await cluster.pass(50, cluster.issuePurge(FAR, 5_000));
     cluster.network.links.slow(FAR, NEAR, OCEAN_MS / 2);
-    expect(await cluster.get('/films/1~3000000', FAR)).toMatchObject([{ isWhole: true }]);
+    expect(await cluster.get('/films/1~3000000.mp4', FAR)).toMatchObject([{ isWhole: true }]);
     expect([cluster.calls.get('shield'), cluster.origin.last?.pop]).toEqual([1, FAR]);
   });
 
   it('does not extend the lifetime of what it has stored', async () => {
     await start();
     cluster.origin.cacheControl = 'max-age=10';
-    await cluster.get('/films/1~3000000', NEAR);
+    await cluster.get('/films/1~3000000.mp4', NEAR);
     await cluster.wait(6_000);
-    expect(await cluster.get('/films/1~3000000', FAR)).toMatchObject([{ source: 'peer' }]);
+    expect(await cluster.get('/films/1~3000000.mp4', FAR)).toMatchObject([{ source: 'peer' }]);
     expect(cluster.calls.get('shield')).toBe(1);
     await cluster.wait(2_000);
-    await cluster.get('/films/1~3000000', FAR);
+    await cluster.get('/films/1~3000000.mp4', FAR);
     expect(cluster.origin.requests).toBe(1);
   });
 
@@ -192,7 +192,7 @@ describe('A parent', () => {
     cluster.headers = ['cookie', 'session=1'];
     const stored = () => cluster.running(NEAR).store.replicas.usage().replicas;
     const before = stored();
-    expect(await cluster.get('/films/1~3000000', FAR)).toMatchObject([{ isWhole: true }]);
+    expect(await cluster.get('/films/1~3000000.mp4', FAR)).toMatchObject([{ isWhole: true }]);
     expect([cluster.calls.get('shield'), cluster.origin.requests, stored()]).toEqual([1, 2, before]);
   });
 
@@ -235,7 +235,7 @@ describe('A parent', () => {
   });
 
   it('collapses the blocking requests of all PoPs for a playlist', async () => {
-    await start();
+    await start({ rules: [{ name: 'playlists', path: ['*.m3u8'], lifetime: '1s' }] });
     cluster.origin.state = 'slow';
     await cluster.get('/live/a~500.m3u8?_HLS_msn=7&_HLS_part=2', NEAR, NEAR, FAR, FAR, NEIGHBOR, NEIGHBOR);
     expect(cluster.origin.requests).toBe(1);
@@ -245,7 +245,7 @@ describe('A parent', () => {
     await start();
     cluster.origin.cutOff = [pop];
     for (const client of [FAR, NEIGHBOR, NEAR])
-      for (const path of [`/a/${client}~100`, `/films/${client}~500000`])
+      for (const path of [`/a/${client}~100`, `/films/${client}~500000.mp4`])
         expect(await cluster.get(path, client)).toMatchObject([{ isWhole: true }]);
   });
 

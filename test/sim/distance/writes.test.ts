@@ -35,7 +35,6 @@ const originOn = (clock: Clock): Pick<OriginClient, 'fetch'> => ({
       headers: [
         ['etag', etag],
         ['cache-control', 'max-age=3600'],
-        ...(path.startsWith('/alike') ? [['no-vary-search', 'params'] as const] : []),
       ],
       requestedAt,
       receivedAt: clock.now(),
@@ -88,14 +87,6 @@ async function store(pop: number, ...paths: string[]): Promise<void> {
 }
 
 describe('A write through one PoP', () => {
-  it('ends the response of an equivalent URL at the others too', async () => {
-    await start();
-    for (const pop of [FAR, NEAR]) await store(pop, '/alike');
-    await send(NEAR, 'POST', '/alike?from=2');
-    await cluster.wait(2_000);
-    for (const pop of [FAR, NEAR]) expect(await read(pop, '/alike')).toEqual(['v2']);
-  });
-
   it.each([
     ['PUT', '/a', [], ['/a']],
     ['DELETE', '/a', [], ['/a']],

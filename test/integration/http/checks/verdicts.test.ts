@@ -231,3 +231,24 @@ it('A rule is not safe if a full report may have left something out', async () =
     'not-proven',
   ]);
 });
+
+describe('A spot check', () => {
+  it('gives its client the new session, even with the hit', async () => {
+    const crowd = await Crowd.start(
+      '',
+      ({ cookies }): ReturnType<Application> =>
+        cookies.session
+          ? { body: '', status: 503, headers: { 'set-cookie': 'session=next' } }
+          : { body: 'page', headers: { 'cache-control': 'max-age=600' } },
+    );
+    onTestFinished(() => crowd.under.close());
+    await crowd.get({ ...crowd.visitor(0), cookies: {} }, '/a');
+    let renewed = 0;
+    for (let n = 0; n < 500; n++) {
+      const { headers } = await crowd.get({ ...crowd.visitor(n), cookies: { session: 'first' } }, '/a');
+      renewed += Number(headers.has('set-cookie'));
+    }
+    expect(renewed).toBeGreaterThan(0);
+    expect(renewed).toBe(crowd.counts.origin - 1);
+  });
+});
