@@ -158,7 +158,8 @@ export class RecordingOrigin {
 /** Joins the lines of each header. */
 export function headersOf(fields: OriginRequest['headers']): Headers {
   const headers: Record<string, string> = {};
-  for (const [name, value] of fields) headers[name] = name in headers ? `${headers[name]}, ${value}` : value;
+  for (const [name, value] of fields)
+    headers[name] = name in headers ? [headers[name], value].join(name === 'cookie' ? '; ' : ', ') : value;
   return headers;
 }
 

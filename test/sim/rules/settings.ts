@@ -16,6 +16,8 @@ export const RULED_HOST = 'ruled.example';
 export const TRIED_HOST = 'tried.example';
 /** A site with an origin of its own, which has `Settings.outage`. */
 export const FRAGILE_HOST = 'fragile.example';
+/** Its paths that have a rule with a lifetime. The default of `http.staleIfError` covers only these. */
+export const COVERED_PREFIX = '/covered/';
 
 /** One-way delay across the ocean, ms. The public route to the origin is slower than the one between the PoPs. */
 export const OCEAN_MS = { pops: 60, origin: 110 };
@@ -96,7 +98,11 @@ export function charterFor(
     { ...second, hosts: [NORMALIZED_HOST], origin: second.origin + BASE_PATH, normalise },
     { ...siteOf(RULED_HOST), ...(rules.length > 0 && { rules }) },
     { ...siteOf(TRIED_HOST), trial: { rules: [{ name: 'pages', lifetime: '10m' }], positions: [0] } },
-    { ...siteOf(FRAGILE_HOST), origin: 'http://fragile-origin.example' },
+    {
+      ...siteOf(FRAGILE_HOST),
+      origin: 'http://fragile-origin.example',
+      rules: [{ name: 'covered', path: [`${COVERED_PREFIX}*`], lifetime: '3s' }],
+    },
   ];
   return {
     ...charter,

@@ -18,7 +18,7 @@ import { clientsOf, originOf } from './sockets.ts';
 // The daemons add what the simulation lacks: sockets, parsers, HTTP threads and files. nginx tests the oracle.
 
 /** Its plot has a sliced file, parents and a death. */
-const SEED = 4603;
+const SEED = 5371;
 const SEEDS = process.env.LOGINS_SEEDS?.split(',').map(Number) ?? [SEED];
 /** `http.threads` of each PoP. */
 const THREADS = [1, 2, 2];
@@ -28,11 +28,13 @@ const PROXY = `proxy_http_version 1.1; proxy_set_header X-Forwarded-For $remote_
 const CACHE = 'proxy_cache all; proxy_cache_lock on;';
 const ZONE = 'proxy_cache_path cache keys_zone=all:1m;';
 
-/** Half of the pages are left out, because this process is the origin and the clients of two plays in real time. */
+/** Slow spells and half of the pages are left out, because this process acts in two plays in real time. */
 function plotOf(seed: number): Plot {
   const drawn = drawPlot(seed, THREADS.length);
   const pages = drawn.pages.filter((_, index) => index % 2 === 0);
-  const steps = drawn.steps.filter(({ type, page }) => type === 'kill' || pages.includes(page));
+  const steps = drawn.steps.filter(
+    ({ type, page }) => type === 'kill' || (type !== 'slow' && pages.includes(page)),
+  );
   // All daemons reach the origin from one address, so it cannot refuse one of them.
   return { ...drawn, pages, steps, refusedPop: undefined, hasOcean: false };
 }
@@ -136,6 +138,7 @@ describe.runIf(process.platform === 'linux' && installed('nginx')).each(SEEDS)(
         memberHeaders: { 'cache-control': 'max-age=600' },
         rule: {},
         thinkMs: 0,
+        rotationMs: undefined,
       };
       const cache = newRecording({ ...plot, pages: [page], steps: [] });
       const caching = await nginxFor(cache, PROXY + CACHE);

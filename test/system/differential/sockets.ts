@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { createServer, request as httpRequest, type IncomingMessage, type Server } from 'node:http';
+import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Application } from '../../sim/rules/logins/application.ts';
 import type { Caches } from '../../sim/rules/logins/play.ts';
@@ -18,7 +19,8 @@ export function originOf(recording: Recording, now: () => number): Server {
   const application = new Application(recording);
   return createServer({ keepAliveTimeout: 0 }, async (request, response) => {
     const { method = '', url: target = '' } = request;
-    const sent = { method, target, headers: Object.fromEntries(flat(request)) };
+    const body = await text(request).catch(() => undefined);
+    const sent = { method, target, headers: Object.fromEntries(flat(request)), body };
     const { status, headers, fault, thinkMs, pieceMs, pieces } = application.reply(sent, undefined, now());
     await sleep(fault === 'hang' ? HANG_MS : thinkMs);
     if (fault === 'hang' || fault === 'reset') return void response.destroy();
@@ -44,7 +46,7 @@ export function clientsOf(
     network: 127,
     now,
     wait: (ms) => sleep(Math.max(0, ms)),
-    async send({ person, pauseMs = 0, leavesMs }, { method, target, headers }, localAddress) {
+    async send({ person, pauseMs = 0, leavesMs }, { method, target, headers, body }, localAddress) {
       const sent = httpRequest(urlOf(person.pop) + target, {
         method,
         headers: { host: hostOf(plot), connection: 'keep-alive', ...headers },
@@ -52,7 +54,7 @@ export function clientsOf(
         agent: false,
         ...(leavesMs && { signal: AbortSignal.timeout(leavesMs) }),
       });
-      sent.on('error', () => undefined).end();
+      sent.on('error', () => undefined).end(body);
       const [response]: IncomingMessage[] = await once(sent, 'response').catch(() => []);
       if (!response) return undefined;
       const parts: Buffer[] = [];

@@ -1,6 +1,6 @@
 import type { Headers, Resource } from '../history.ts';
 import { edition, LONG_AGO, ok, status } from '../responses.ts';
-import { FRAGILE_HOST } from '../settings.ts';
+import { COVERED_PREFIX, FRAGILE_HOST } from '../settings.ts';
 import type { Kind } from '../traffic.ts';
 import { allowList, browse, drawGroup, noLifetime, session, times } from './parts.ts';
 
@@ -33,7 +33,7 @@ export const VALIDATORS: Readonly<Record<string, Kind>> = {
     },
   },
 
-  /** The site whose origin fails for a while. Only its pages with a lifetime or `stale-if-error` may hide that. */
+  /** The site whose origin fails for a while. Only its pages with a rule or `stale-if-error` may hide that. */
   outages: {
     visits: 14,
     open({ draws, add }) {
@@ -43,7 +43,8 @@ export const VALIDATORS: Readonly<Record<string, Kind>> = {
         '/cart': ({ headers }) => (headers.cookie ? status(500, '') : ok(control, '[]')),
         '/healthz': () => ok(control, 'healthy'),
         '/news': () => ok('max-age=3', 'news'),
-        '/prices': () => ok('max-age=3, must-revalidate', 'prices'),
+        [`${COVERED_PREFIX}news`]: () => ok('max-age=3', 'covered news'),
+        [`${COVERED_PREFIX}prices`]: () => ok('max-age=3, must-revalidate', 'prices'),
         '/weather': () => ok('max-age=0, stale-if-error=600', 'weather'),
       }).map(([target, respond]) => add(target, respond, { host: FRAGILE_HOST }));
       return (visitor) =>

@@ -1,7 +1,20 @@
 import { SeededDraws } from '../../world/random.ts';
 import type { Headers } from '../history.ts';
 import { MIB } from '../responses.ts';
-import type { Action, Extra, Fault, Login, Page, PageRule, Person, Plot, Step, Visit } from './plot.ts';
+import { RANGE_MIN } from './client.ts';
+import type {
+  Action,
+  Extra,
+  Fault,
+  Login,
+  Page,
+  PageRule,
+  Person,
+  Plot,
+  Quota,
+  Step,
+  Visit,
+} from './plot.ts';
 
 // Each property of a page, a person and a request is drawn by itself, so that a run meets combinations that nobody has
 // thought of. A value that a list repeats is more likely. To cover a new behavior, add a value or a property, not a case.
@@ -13,6 +26,11 @@ const PAGES = 24;
 const LARGE_PAGES = 4;
 /** People who visit one page. */
 const AUDIENCE = 8;
+/** Further pages, to each of which a few people return again and again. */
+const APPS = 14;
+const REGULARS = 4;
+/** Time that a person takes between two visits of an errand, ms. */
+const TURN_MS = 1_200;
 
 const LOGINS: readonly Login[] = [
   'cookie',
@@ -27,7 +45,11 @@ const LOGINS: readonly Login[] = [
   'link',
   'tracker',
 ];
-const EXTRAS: readonly Extra[] = ['analytics', 'language', 'app', 'lapsed'];
+const EXTRAS: readonly Extra[] = ['analytics', 'language', 'app', 'lapsed', 'markup'];
+/** These do not make a request personal, so many clients can have them. */
+const MANNERS: readonly Extra[] = ['codings', 'crumbs'];
+/** Names of sessions that begin like the cookies of analytics. */
+const ODD_SESSIONS = ['_hjelp_session', '_pk_session', '_uetersen', '__utmost', '_gallery', '_gate'];
 const FAULTS: readonly Fault[] = [
   'hang',
   'hang',
@@ -54,8 +76,11 @@ const VARIES = [
 ];
 const VENDORS = ['cdn-cache-control', 'surrogate-control', 'cloudflare-cdn-cache-control'];
 const WISHES = ['max-stale', 'max-stale', 'no-cache', 'max-age=0', 'no-store', 'stale-if-error=600'];
+const RELOADS = ['if-none-match', 'if-modified-since'] as const;
 const RULES: readonly PageRule[] = [
   { lifetime: '4s' },
+  { lifetime: '2s' },
+  { compress: true },
   { lifetime: '0s' },
   { staleIfError: '600s' },
   { stripCookies: true },
@@ -72,6 +97,11 @@ export function drawPlot(seed: number, size?: number): Plot {
   const pops = size ?? drawn;
   const pages = Array.from({ length: PAGES }, (_, index) => drawPage(draws.apart(), index));
   const steps = pages.flatMap((page, index) => drawSteps(draws.apart(), page, index, pops));
+  for (let index = 0; index < APPS; index++) {
+    const app = drawApp(draws.apart(), PAGES + index);
+    pages.push(app);
+    steps.push(...drawRoutine(draws.apart(), app, 1 + PAGES * AUDIENCE + index * REGULARS, pops));
+  }
   if (draws.chance(0.5)) steps.push(...drawDeath(draws.apart(), steps));
   return {
     seed,
@@ -79,6 +109,7 @@ export function drawPlot(seed: number, size?: number): Plot {
     site: {
       shield: draws.pick(['auto', 'auto', 'home', 'home', 'off']),
       ...(draws.chance(0.3) && { preset: draws.pick(['hls', 'hls', 'vod'] as const) }),
+      ...(draws.chance(0.3) && { prefetch: true }),
     },
     refusedPop: pops > 1 && draws.chance(0.15) ? draws.between(0, pops) : undefined,
     hasOcean: draws.chance(0.4),
@@ -145,42 +176,118 @@ function drawPage(draws: SeededDraws, index: number): Page {
     pieceMs: draws.pick([2, 20, 100]),
     linksExpireAt: draws.between(5_000, 1.5 * PLOT_MS),
     rule: Object.assign({}, ...Array.from({ length: draws.pick([0, 0, 0, 1, 2]) }, () => draws.pick(RULES))),
+    sessionName: draws.chance(0.25) ? draws.pick(ODD_SESSIONS) : 'session',
+    rotationMs: draws.pick([undefined, undefined, 3_000, 10_000]),
+    quota: !isLarge && draws.chance(0.1) ? drawQuota(draws) : undefined,
+    hasGzip: !isLarge && draws.chance(0.3),
   };
-  // With `authorize`, the operator declares that all readers get the same file, so its slices may be fetched for any of them.
-  const isOneFile = page.rule.authorize && page.hasRanges;
-  return isOneFile ? { ...page, personal: page.personal.filter((what) => what !== 'body') } : page;
+  const { authorize, ignore } = page.rule;
+  return {
+    ...page,
+    // With `authorize`, the operator declares that all readers get the same file, so its slices may be fetched for any of them.
+    personal: page.personal.filter((what) => what !== 'body' || !(authorize && page.hasRanges)),
+    hasPicture: !isLarge && !authorize && !ignore && draws.chance(0.3),
+  };
 }
 
+/** State shows only where responses are stored and expire all the time, or where nothing at all can be stored. */
+function drawApp(draws: SeededDraws, index: number): Page {
+  const page = drawPage(draws, index);
+  const isGate = draws.chance(0.2);
+  const login = draws.pick(['cookie', 'cookie', 'cookie', 'token', 'link'] as const);
+  const guestHeaders = isGate
+    ? { 'cache-control': draws.pick(['private', 'no-store']) }
+    : {
+        ...drawDirectives(draws, 0, [1, 2, 6]),
+        ...(login === 'cookie' && draws.chance(0.4) && { vary: 'Cookie' }),
+      };
+  return {
+    ...page,
+    ...(isGate && { path: page.path.replace(/\w+/, 'gate'), guestStatus: draws.pick([200, 401, 403]) }),
+    logins: [login],
+    guestHeaders,
+    memberHeaders: isGate || draws.chance(0.6) ? guestHeaders : page.memberHeaders,
+    quota: draws.chance(isGate ? 0.8 : 0.25) ? drawQuota(draws) : undefined,
+    rule: { ...(!isGate && draws.chance(0.25) && { lifetime: '2s' }), ...page.rule },
+    hasGzip: draws.chance(0.5),
+    bytes: 3_000,
+    thinkMs: draws.pick([0, 100]),
+  };
+}
+
+const drawQuota = (draws: SeededDraws): Quota =>
+  draws.pick<Quota>([
+    { counts: 'requests', limit: draws.between(1, 4), windowMs: draws.pick([3_000, 10_000]), status: 429 },
+    { counts: 'requests', limit: 1, windowMs: PLOT_MS, status: draws.pick([410, 429]) },
+    { counts: 'refusals', limit: draws.between(2, 4), windowMs: PLOT_MS, status: 423 },
+  ]);
+
 /** `caution` is the probability that the origin forbids sharing. */
-function drawDirectives(draws: SeededDraws, caution: number): Headers {
+function drawDirectives(
+  draws: SeededDraws,
+  caution: number,
+  lifetimes = [0, 1, 2, 3, 3, 6, 600, 600],
+): Headers {
   const directives = [
     draws.chance(caution)
       ? draws.pick(['private', 'private', 'no-store', 'no-cache'])
       : draws.chance(0.4) && 'public',
-    draws.chance(0.85) &&
-      `${draws.chance(0.2) ? 's-maxage' : 'max-age'}=${draws.pick([0, 1, 2, 3, 3, 6, 600, 600])}`,
+    draws.chance(0.85) && `${draws.chance(0.2) ? 's-maxage' : 'max-age'}=${draws.pick(lifetimes)}`,
     draws.chance(0.25) &&
       draws.pick(['must-revalidate', 'must-revalidate', 'must-revalidate', 'proxy-revalidate', 'immutable']),
-    draws.chance(0.12) && `stale-while-revalidate=${draws.pick([3, 600])}`,
+    draws.chance(0.2) && `stale-while-revalidate=${draws.pick([3, 600])}`,
     draws.chance(0.12) && 'stale-if-error=600',
   ].filter(Boolean);
   return {
     ...(directives.length > 0 && { 'cache-control': directives.join(', ') }),
-    ...(draws.chance(0.08) && { [draws.pick(VENDORS)]: draws.pick(['no-store', 'private', 'max-age=3']) }),
+    ...(draws.chance(0.08) && {
+      [draws.pick(VENDORS)]: draws.pick(['no-store', 'private', 'max-age=3', 'public, max-age=6']),
+    }),
     ...(draws.chance(0.3) && { vary: draws.pick(VARIES) }),
+    ...(draws.chance(0.5) && { 'content-language': 'en' }),
+    ...(draws.chance(0.15) && { 'no-vary-search': draws.pick(['params', 'params=("token" "st")']) }),
   };
 }
 
-function drawSteps(draws: SeededDraws, page: Page, index: number, pops: number): Step[] {
+function drawAudience(draws: SeededDraws, page: Page, firstId: number, size: number, pops: number): Person[] {
   const members = draws.pick([0.2, 0.5, 0.5, 0.8]);
-  const audience = Array.from({ length: AUDIENCE }, (_, at): Person => {
+  return Array.from({ length: size }, (_, at): Person => {
     const has = [
       ...page.logins.filter(() => draws.chance(members)),
       ...(draws.chance(0.12) ? [draws.pick(LOGINS)] : []),
       ...EXTRAS.filter(() => draws.chance(0.08)),
+      ...MANNERS.filter(() => draws.chance(0.5)),
     ];
-    return { id: 1 + index * AUDIENCE + at, pop: draws.between(0, pops), has: [...new Set(has)] };
+    return { id: firstId + at, pop: draws.between(0, pops), has: [...new Set(has)] };
   });
+}
+
+/** The regulars of an app run one errand after another, while the origin has a few troubles and one long outage. */
+function drawRoutine(draws: SeededDraws, page: Page, firstId: number, pops: number): Step[] {
+  const troubles: Action[][] = [
+    [{ type: 'outage', fault: draws.pick(['reset', 429, 500, 503]), ms: draws.between(3_000, 9_000) }],
+    ...draws
+      .shuffled(TROUBLES)
+      .slice(0, 2)
+      .map((trouble) => trouble(draws, pops)),
+  ];
+  const steps = troubles.flatMap((actions): Step[] => {
+    const at = draws.between(PLOT_MS / 4, PLOT_MS);
+    return actions.map((action) => ({ ...action, at, page }));
+  });
+  if (draws.chance(0.2))
+    steps.push({ type: 'slow', thinkMs: draws.pick([2_200, 17_000, 17_000]), at: PLOT_MS / 5, page });
+  for (const person of drawAudience(draws, page, firstId, REGULARS, pops))
+    for (let at = draws.between(0, 6_000); at < PLOT_MS; at += draws.between(0, 6_000))
+      for (const visit of drawErrand(draws, page, person)) {
+        if (at < PLOT_MS) steps.push({ ...visit, at, page });
+        at += TURN_MS;
+      }
+  return steps;
+}
+
+function drawSteps(draws: SeededDraws, page: Page, index: number, pops: number): Step[] {
+  const audience = drawAudience(draws, page, 1 + index * AUDIENCE, AUDIENCE, pops);
   const isLarge = index < LARGE_PAGES;
   // Each page has much of a few kinds of trouble. With a little of all kinds, one would undo what another has prepared.
   const unrest = draws.pick([0, 0.2, 0.4]);
@@ -201,6 +308,9 @@ function drawSteps(draws: SeededDraws, page: Page, index: number, pops: number):
       // One person polls the page, while nobody else comes.
       for (let left = draws.between(3, 20); left > 0 && at < PLOT_MS; left--, at += 900)
         add({ type: 'visit', person, method: 'GET', headers: {} }, 0);
+    else if (events.length === 0 && draws.chance(0.15))
+      for (const [turn, visit] of drawErrand(draws, page, person).entries())
+        add(visit, turn * (page.thinkMs + TURN_MS));
     else if (events.length === 0) add(drawVisit(draws, page, person, wish), 0);
     at += draws.between(1, draws.pick([100, 1_000, isLarge ? 30_000 : 8_000]));
   }
@@ -219,25 +329,59 @@ const TROUBLES: readonly ((draws: SeededDraws, pops: number) => Action[])[] = [
   (draws, pops) => [{ type: 'edit' }, ...(draws.chance(0.6) ? [drawPurge(draws, pops)] : [])],
   (draws) => [{ type: 'admit', guestStatus: draws.pick([200, 200, ...REFUSALS]) }],
   (draws) => [{ type: 'edit', isPrivate: draws.chance(0.8) }],
+  () => [{ type: 'forget' }],
   (draws) => [{ type: 'fault', fault: draws.pick(FAULTS) }],
   (draws) => [{ type: 'outage', fault: draws.pick(['reset', 500, 503]), ms: draws.between(500, 5_000) }],
 ];
 
+/** Returns visits of one person, each of which builds on what the earlier ones have brought. */
+function drawErrand(draws: SeededDraws, { bytes, logins, thinkMs }: Page, person: Person): Visit[] {
+  const read: Visit = { type: 'visit', person, method: 'GET', headers: {} };
+  if (bytes > MIB)
+    return [
+      { ...read, leavesMs: thinkMs + draws.between(50, 800) },
+      { ...read, condition: 'if-range' },
+    ];
+  const reload: Visit = { ...read, condition: draws.pick(RELOADS) };
+  const write: Visit = {
+    ...read,
+    form: 'text',
+    ...(draws.chance(0.7) ? { method: 'PUT', condition: 'if-match' } : { method: 'POST' }),
+  };
+  const acts: Visit[][] = [
+    [read],
+    [read],
+    [reload],
+    [reload],
+    [
+      { ...read, headers: { range: `bytes=0-${RANGE_MIN}` } },
+      { ...read, condition: 'if-range' },
+    ],
+    // A write empties the cache, so most people only read.
+    ...(person.id % 3 === 1 ? [[write, reload]] : []),
+    ...(logins.includes('cookie') ? (['login', 'logout'] as const) : []).map((form): Visit[] => [
+      { ...read, method: 'POST', form },
+      reload,
+    ]),
+  ];
+  return [read, ...Array.from({ length: draws.between(1, 3) }, () => draws.pick(acts)).flat()];
+}
+
 function drawVisit(draws: SeededDraws, { bytes }: Page, person: Person, wish: string | undefined): Visit {
   const method = draws.chance(0.93) ? 'GET' : draws.pick(['HEAD', 'HEAD', 'POST'] as const);
   const hasRange = method === 'GET' && draws.chance(bytes > MIB ? 0.55 : 0.08);
-  // A range is long enough for a whole stamp.
-  const start = draws.chance(0.25) ? 0 : draws.between(0, bytes - 1_000);
+  const start = draws.chance(0.25) ? 0 : draws.between(0, bytes - RANGE_MIN);
   const end = draws.pick(['', '', start + 999, start + 999, start + MIB]);
   return {
     type: 'visit',
     person,
     method,
+    ...(method === 'POST' && { form: 'text' }),
     headers: {
       ...(hasRange && { range: `bytes=${start}-${end}` }),
       ...(wish && draws.chance(0.4) && { 'cache-control': wish }),
     },
-    ...(draws.chance(hasRange ? 0.5 : 0.08) && { condition: hasRange ? 'if-range' : 'if-none-match' }),
+    ...(draws.chance(hasRange ? 0.5 : 0.15) && { condition: hasRange ? 'if-range' : draws.pick(RELOADS) }),
     ...(bytes > MIB && draws.chance(0.3) && { pauseMs: draws.pick([500, 4_000]) }),
     ...(draws.chance(0.03) && { leavesMs: draws.between(1, 1_000) }),
   };

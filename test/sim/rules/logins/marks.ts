@@ -16,8 +16,8 @@ export interface Mark {
 export const NOBODY = 0;
 /** Distance between two stamps. It is prime, so that bytes from a wrong offset differ. */
 const STAMP_BYTES = 499;
-/** Prefixes of tokens that no cache knows by name. One is in the query, and the other in the path. */
-export const UNKNOWN_LINKS = ['?st=', '/5e814704a28d9bc1914ff19fa0c4a00a/'];
+/** Prefixes of tokens that no cache knows by name. The last one makes a link that looks like any other path. */
+export const UNKNOWN_LINKS = ['?st=', '/5e814704a28d9bc1914ff19fa0c4a00a/', '/s/'];
 
 const MARK = new RegExp(`${TOKEN_PREFIX}-([a-z]+)-(\\d+)-(\\w+)-`, 'g');
 
@@ -39,6 +39,15 @@ export function marksIn(data: string | Uint8Array): Mark[] {
     return { text, kind, owner: Number(owner), detail };
   });
 }
+
+/** Writes the tag of a picture over the padding of a body. */
+export function withPicture(body: Buffer, url: string): Buffer {
+  body.write(`<img src="${url}">`, body.indexOf('.'));
+  return body;
+}
+
+export const pictureIn = (body: Buffer): string | undefined =>
+  /<img src="(.*?)">/.exec(body.toString('latin1', 0, STAMP_BYTES))?.[1];
 
 /** Returns the bytes of the body with this stamp, from `start` up to but excluding `end`. */
 export function bodyOf(stamp: string, start: number, end: number): Buffer {

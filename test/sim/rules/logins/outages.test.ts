@@ -32,7 +32,7 @@ const CLIENTS: Person['has'][] = [
   ['token', 'cookie'],
   ['key'],
   ['app'],
-  ...Array(6).fill(['link']),
+  ...Array(7).fill(['link']),
 ];
 
 it('brings back no refused page and no expired link in an outage', async () => {

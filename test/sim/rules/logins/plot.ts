@@ -5,8 +5,11 @@ import type { Headers } from '../history.ts';
 
 /** The ways in which an origin recognizes a member. `tracker` is a cookie of an analytics service that names a person. */
 export type Login = 'cookie' | 'tracker' | 'token' | 'key' | 'address' | 'link';
-/** What clients send besides logins. `lapsed` is a session cookie that the origin has forgotten. */
-export type Extra = 'analytics' | 'language' | 'app' | 'lapsed';
+/**
+ * What clients send besides logins. `lapsed` is a session cookie that the origin has forgotten, and `markup` a cookie
+ * with HTML in it. With `crumbs`, each cookie has a line of its own, as in HTTP/2.
+ */
+export type Extra = 'analytics' | 'language' | 'app' | 'lapsed' | 'markup' | 'crumbs' | 'codings';
 export type Fault = 'hang' | 'reset' | 'cut' | 'stall' | 429 | 500 | 503;
 
 export interface Person {
@@ -23,9 +26,19 @@ export interface PageRule {
   readonly staleIfError?: string;
   readonly stripCookies?: true;
   readonly bypass?: true;
+  readonly compress?: true;
   readonly authorize?: 'origin';
   readonly ignore?: readonly ['set-cookie'];
   readonly key?: { readonly cookies: readonly string[] };
+}
+
+/** A limit for each client: of its rate, of its wrong attempts, or of the uses of a link. */
+export interface Quota {
+  readonly counts: 'requests' | 'refusals';
+  readonly limit: number;
+  readonly windowMs: number;
+  /** The status beyond the limit. */
+  readonly status: number;
 }
 
 export interface Page {
@@ -52,15 +65,26 @@ export interface Page {
   /** The time at which all signed links expire, ms. */
   readonly linksExpireAt: number;
   readonly rule: PageRule;
+  /** The name of the session cookie; `session` by default. */
+  readonly sessionName?: string;
+  /** The age at which a session is replaced by its next request, ms. */
+  readonly rotationMs?: number | undefined;
+  readonly quota?: Quota | undefined;
+  /** Whether the origin compresses the page for clients that accept gzip. */
+  readonly hasGzip?: boolean;
+  /** Whether each response that is plainly for one client names a picture that can be loaded once. */
+  readonly hasPicture?: boolean;
 }
 
 export interface Visit {
   readonly type: 'visit';
   readonly person: Person;
-  readonly method: 'GET' | 'HEAD' | 'POST';
+  readonly method: 'GET' | 'HEAD' | 'POST' | 'PUT';
+  /** The body of a POST or PUT. `text` goes to the page itself. */
+  readonly form?: 'login' | 'logout' | 'text';
   readonly headers: Headers;
-  /** The header in which the client sends the validator that the origin has for it at that moment. */
-  readonly condition?: 'if-range' | 'if-none-match' | undefined;
+  /** The header in which the client sends the validator of its copy. With If-Range, it resumes a partial one. */
+  readonly condition?: 'if-range' | 'if-none-match' | 'if-modified-since' | 'if-match' | undefined;
   /** Time for which the client stops reading after the first MiB, ms. */
   readonly pauseMs?: number | undefined;
   /** Time after which the client closes its connection, ms. */
@@ -81,6 +105,10 @@ export type Action =
   | { readonly type: 'edit'; readonly isPrivate?: boolean }
   /** From now on, guests get this status. With 200, the page is public. */
   | { readonly type: 'admit'; readonly guestStatus: number }
+  /** From now on, the page takes this long until its head. */
+  | { readonly type: 'slow'; readonly thinkMs: number }
+  /** The origin ends all sessions of the page. */
+  | { readonly type: 'forget' }
   /** The origin fails the next request for the page. */
   | { readonly type: 'fault'; readonly fault: Fault }
   /** The origin fails all requests for the page. */
@@ -95,7 +123,11 @@ export interface Plot {
   readonly seed: number;
   readonly pops: number;
   /** Keys of the site, as in TOML. No page has a type that one of these presets is meant for. */
-  readonly site: { readonly shield: 'auto' | 'home' | 'off'; readonly preset?: 'hls' | 'vod' };
+  readonly site: {
+    readonly shield: 'auto' | 'home' | 'off';
+    readonly preset?: 'hls' | 'vod';
+    readonly prefetch?: true;
+  };
   /** The PoP that the allow list of the origin lacks. */
   readonly refusedPop: number | undefined;
   readonly hasOcean: boolean;

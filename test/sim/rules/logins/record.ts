@@ -9,6 +9,7 @@ export interface Request {
   readonly target: string;
   /** With the client's address in X-Forwarded-For. */
   readonly headers: Headers;
+  readonly body?: string | undefined;
 }
 
 /** A complete response of the application, before conditions and ranges apply. */
@@ -28,21 +29,27 @@ export interface Arrival {
   readonly sender: number | undefined;
   readonly request: Request;
   readonly at: number;
+  /** Time that the page took until its head, ms. */
+  readonly thinkMs: number;
   readonly whole: Representation;
   /** The head that was sent. */
   readonly status: number;
   readonly headers: Headers;
-  readonly fault: Fault | 'refused' | undefined;
+  readonly fault: Fault | 'refused' | 'quota' | undefined;
 }
 
 export interface Received {
   readonly status: number;
   readonly headers: Headers;
   readonly stamps: readonly Mark[];
+  /** The offset and the length of the decoded body. */
+  readonly start: number;
   readonly bytes: number;
   readonly isWhole: boolean;
   /** Whether the bytes are those of one body, at the stated offset. */
   readonly isIntact: boolean;
+  /** The URL of the one-time picture in the body. */
+  readonly picture: string | undefined;
 }
 
 export interface Exchange {
@@ -50,10 +57,13 @@ export interface Exchange {
   readonly page: Page;
   readonly visit: Visit;
   readonly request: Request;
+  /** What the client had of the page before. */
+  readonly copy: Received | undefined;
   readonly startedAt: number;
   /** Infinite while the client waits. */
   endedAt: number;
   received?: Received | undefined;
+  pictureStatus?: number | undefined;
 }
 
 /** A mark that was found at a PoP. */

@@ -38,7 +38,9 @@ export async function runLogins({ seeds, from, pops, only, stories }: LoginsRun)
     }
   }
   for (const [what, found] of [...seedsByKind].sort())
-    process.stdout.write(`${found.length}× ${what}; seeds ${[...new Set(found)].slice(0, 5).join(', ')}\n`);
+    process.stdout.write(
+      `${found.length}× ${what}; ${new Set(found).size} seeds, first ${[...new Set(found)].slice(0, 5).join(', ')}\n`,
+    );
   process.stdout.write(
     `${requests} requests, ${hits} hits, ${process.uptime().toFixed(0)} s\n${seeds - failed} passed, ${failed} failed\n`,
   );

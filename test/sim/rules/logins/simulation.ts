@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import { readSite } from '../../../../node/cluster/site-toml.ts';
 import { ORIGIN_DEFAULTS } from '../../../../node/http/origins/options.ts';
 import type { OriginRequest, OriginResponse } from '../../../../node/http/origins/origin.ts';
@@ -74,14 +75,19 @@ function cachesOf(host: string, pops: readonly SimulatedPop[], clock: VirtualClo
     network: 10,
     now: () => clock.now - startedAt,
     wait,
-    send: ({ person, pauseMs, leavesMs }, { method, target, headers }, address) =>
+    send: ({ person, pauseMs, leavesMs }, { method, target, headers, body }, address) =>
       at(person.pop, (pop) =>
         pop.request({
           host,
           path: target,
           method,
           address,
-          headers: Object.entries(headers).flat(),
+          headers: Object.entries(headers).flatMap(([name, value]) =>
+            (name === 'cookie' && person.has.includes('crumbs') ? value.split('; ') : [value]).flatMap(
+              (line) => [name, line],
+            ),
+          ),
+          body,
           leaves: leavesMs ? wait(leavesMs) : undefined,
           pause: pauseMs ? { afterBytes: MIB, wait: () => wait(pauseMs) } : undefined,
         }),
@@ -112,13 +118,12 @@ async function fetchFrom(
     method,
     target: path,
     headers: headersOf(sent.headers),
+    body: sent.body && (await text(sent.body)),
   });
-  if (fault === 'hang') {
-    await pause(clock, responseTimeoutMs, signal);
-    if (!isDispensable) await pause(clock, passTimeoutMs - responseTimeoutMs, signal);
-    throw new PresageError('ORIGIN_TIMEOUT');
-  }
-  await pause(clock, thinkMs + delayMs, signal);
+  const timeoutMs = isDispensable ? responseTimeoutMs : passTimeoutMs;
+  const headMs = fault === 'hang' ? Number.POSITIVE_INFINITY : thinkMs + delayMs;
+  await pause(clock, Math.min(headMs, timeoutMs), signal);
+  if (headMs > timeoutMs) throw new PresageError('ORIGIN_TIMEOUT');
   if (fault === 'reset') throw new PresageError('ORIGIN_UNREACHABLE');
   async function* paced(): AsyncGenerator<Buffer> {
     for (const piece of pieces) {

@@ -3,7 +3,7 @@ import { ARRIVAL_ID, EXCHANGE_ID, TOKEN_PREFIX } from '../history.ts';
 import type { Violation } from './oracle/case.ts';
 import type { Arrival, Exchange, Recording, Request } from './record.ts';
 
-const SHOWN_HEADERS = /^(?:cookie|authorization|x-key|x-app|range|if-.*|cache-control)$/;
+const SHOWN_HEADERS = /^(?:cookie|authorization|x-key|x-app|range|accept-encoding|if-.*|cache-control)$/;
 
 const inline = (value: object): string =>
   inspect(value, { breakLength: Number.POSITIVE_INFINITY, compact: true, depth: 4 });
@@ -56,11 +56,13 @@ function receiving({ id, received }: Exchange): string {
     headers[ARRIVAL_ID] && `of #${headers[ARRIVAL_ID]}`,
     ...stamps.map(({ text }) => text),
     headers['x-renewed-token'],
+    headers['set-cookie'],
+    headers.etag,
     !isWhole && `cut after ${bytes} bytes`,
     headers['cache-status'] && `(${headers['cache-status']})`,
   ];
   return parts.filter(Boolean).join(' ');
 }
 
-const arriving = ({ id, sender, request, status, fault }: Arrival): string =>
-  `    origin #${id} from PoP ${sender ?? '?'} for ${request.headers[EXCHANGE_ID] ?? 'no client'}: ${requestText(request)} -> ${fault ?? status}`;
+const arriving = ({ id, sender, request, status, headers, fault }: Arrival): string =>
+  `    origin #${id} from PoP ${sender ?? '?'} for ${request.headers[EXCHANGE_ID] ?? 'no client'}: ${requestText(request)} -> ${fault ?? status} ${headers['set-cookie'] ?? ''}`.trimEnd();

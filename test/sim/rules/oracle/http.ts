@@ -5,7 +5,7 @@ import type { Settings } from '../settings.ts';
 
 const DAY_MS = 86_400_000;
 
-export const isSafe = ({ method }: Request): boolean => method === 'GET' || method === 'HEAD';
+export const isSafe = ({ method }: Pick<Request, 'method'>): boolean => method === 'GET' || method === 'HEAD';
 
 /** Whether a cache may answer a request without the origin, or fetch a response for others with it. */
 export const isPlain = (request: Request): boolean =>
@@ -64,7 +64,7 @@ export const staleMs = (response: Response, when: 'while-revalidate' | 'if-error
 
 export const varyOf = ({ headers }: Response): string[] => headers.vary?.toLowerCase().split(', ') ?? [];
 
-export const accepts = ({ headers }: Request, coding: string): boolean =>
+export const accepts = ({ headers }: Pick<Request, 'headers'>, coding: string): boolean =>
   coding === 'identity' ||
   (headers['accept-encoding'] ?? '').split(/, */).includes(coding.replace(/^x-/, ''));
 

@@ -1,5 +1,6 @@
 import type { ClientResponse } from '../../world/client.ts';
 import type { Arrival, Exchange, Request, Response } from '../history.ts';
+import { COVERED_PREFIX } from '../settings.ts';
 import { deadlineOf, type Evidence, isSharedDespiteCookies, type Rule, TRAVEL_MS } from './evidence.ts';
 import {
   accepts,
@@ -121,7 +122,9 @@ function whyNotReusable(exchange: Exchange, source: Arrival, evidence: Evidence)
     .changesOf(exchange.resource)
     .some((change) => source.at < change.at && deadlineOf(change, exchange.pop) <= exchange.startedAt);
   if (isOutdated) return 'a client got a response from before a write or a purge';
-  if (evidence.meetsOutage(exchange) && !hasDirective(response, 'must-revalidate')) return undefined;
+  const isCovered = request.target.startsWith(COVERED_PREFIX) || staleMs(response, 'if-error') > 0;
+  if (isCovered && evidence.meetsOutage(exchange) && !hasDirective(response, 'must-revalidate'))
+    return undefined;
   const expiry = source.answeredAt + evidence.lifetimeOf(source) + staleMs(response, 'while-revalidate');
   return exchange.startedAt > expiry + TRAVEL_MS ? 'a client got a response that had expired' : undefined;
 }

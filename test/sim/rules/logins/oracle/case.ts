@@ -2,6 +2,7 @@ import { EXCHANGE_ID } from '../../history.ts';
 import { representationOf } from '../application.ts';
 import type { Page, Step } from '../plot.ts';
 import type { Arrival, Exchange, Recording, Representation } from '../record.ts';
+import { writesOf } from '../state.ts';
 
 /** Time for which a message may be under way, and by which Date and Age may be rounded, ms. */
 export const SLACK_MS = 2_000;
@@ -22,6 +23,8 @@ export interface Case extends Exchange {
   readonly arrivals: readonly Arrival[];
   /** The requests that the origin has got for this very client request. */
   readonly own: readonly Arrival[];
+  /** The same, with those that have arrived after its end. */
+  readonly caused: readonly Arrival[];
   /** What a healthy origin would have sent to this client, at any time during the exchange. */
   readonly direct: readonly Representation[];
 }
@@ -31,17 +34,31 @@ export function caseOf(recording: Recording, exchange: Exchange): Case {
   const { plot, exchanges } = recording;
   const steps = plot.steps.filter((step) => step.page === page && step.at <= endedAt);
   const arrivals = recording.arrivals.filter((one) => one.page === page && one.at <= endedAt);
-  const changes = steps.filter(({ type, at }) => type !== 'visit' && at > startedAt).map(({ at }) => at);
+  const caused = recording.arrivals.filter((one) => one.request.headers[EXCHANGE_ID] === id);
+  const changes = [...steps.filter(({ type }) => type !== 'visit'), ...writesOf(recording, page)]
+    .map(({ at }) => at)
+    .filter((at) => startedAt < at && at <= endedAt);
   return {
     ...exchange,
     recording,
     steps,
     others: exchanges.filter((one) => one.page === page && one !== exchange && one.startedAt <= endedAt),
     arrivals,
-    own: arrivals.filter((one) => one.request.headers[EXCHANGE_ID] === id),
-    direct: [startedAt, ...changes, endedAt].map((at) => representationOf(plot, page, request, at)),
+    own: caused.filter(({ at }) => at <= endedAt),
+    caused,
+    direct: [startedAt, ...changes, endedAt].map((at) => representationOf(recording, page, request, at)),
   };
 }
+
+/** Returns the PoPs that have died by the end of the exchange. */
+export const deathsOf = ({ recording, endedAt }: Case): number[] =>
+  recording.plot.steps.flatMap((step) =>
+    step.type === 'kill' && step.at <= endedAt + SLACK_MS ? [step.pop] : [],
+  );
+
+/** Whether the client has left, or has lost its own PoP. */
+export const isAbandoned = (one: Case): boolean =>
+  one.visit.leavesMs !== undefined || deathsOf(one).includes(one.visit.person.pop);
 
 /** Whether the origin has refused the client's PoP, or has failed all requests for the page at some time of the exchange. */
 export const wouldFailDirectly = ({ recording, visit, steps, startedAt }: Case): boolean =>

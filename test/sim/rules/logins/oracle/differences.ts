@@ -1,7 +1,8 @@
 /** A response that the origin has not sent for this very request must be a stored one that this client may get at this time. */
 import { ARRIVAL_ID, EXCHANGE_ID } from '../../history.ts';
-import { representationOf } from '../application.ts';
-import type { Arrival, Exchange, Received, Representation } from '../record.ts';
+import { isSafe } from '../../oracle/http.ts';
+import { isResumable, isUnchanged, representationOf } from '../application.ts';
+import type { Arrival, Exchange, Representation } from '../record.ts';
 import { type Case, SLACK_MS, wouldFailDirectly } from './case.ts';
 import { isError } from './failures.ts';
 import {
@@ -9,6 +10,7 @@ import {
   formsOf,
   isAnonymous,
   isAnswered,
+  isShareable,
   isSigned,
   isStorable,
   lifetimeMs,
@@ -19,27 +21,35 @@ import {
 
 /** Refreshes end at most four lifetimes after the last request, and the last of them is fresh for another one. */
 const REFRESHED_LIFETIMES = 5;
+/** `http.originTimeout`, after which a stale response may stand in, ms. */
+const TIMEOUT_MS = 15_000;
 
-function shows({ status, stamps }: Received, whole: Representation): boolean {
-  const isSuccess = status === 206 || status === 304;
+/** Whether the client ends up with this representation. After a 304 or a 206, that depends on what it had before. */
+function shows({ request, received }: Exchange, whole: Representation): boolean {
+  const { status, stamps = [] } = received ?? {};
+  if ((status === 304 && !isUnchanged(request, whole)) || (status === 206 && !isResumable(request, whole)))
+    return false;
+  const isSuccess = status === 206 || status === 304 || (status === 412 && 'if-match' in request.headers);
   return (isSuccess ? 200 : status) === whole.status && stamps.every(({ text }) => text === whole.stamp);
 }
 
 const validatorOf = ({ whole }: Arrival) => whole.headers.etag ?? whole.headers['last-modified'];
-const answeredAt = ({ at, page }: Arrival): number => at + page.thinkMs;
+const answeredAt = ({ at, thinkMs }: Arrival): number => at + thinkMs;
+const isLate = ({ thinkMs }: Arrival): boolean => thinkMs > TIMEOUT_MS;
 
 export function difference(one: Case): string | undefined {
   const { received, direct, arrivals, request, page, recording, startedAt } = one;
   if (!received?.isWhole || isError(one)) return undefined;
-  const isRight = direct.some((whole) => shows(received, whole));
-  if (isRight && one.own.some(({ whole }) => shows(received, whole))) return undefined;
+  const isRight = direct.some((whole) => shows(one, whole));
+  if (isRight && one.own.some(({ whole }) => shows(one, whole))) return undefined;
   if (page.rule.authorize && received.status < 300 && !wasAuthorized(one))
     return 'leak: a client that the origin refuses gets the page';
-  const sources = arrivals.filter((arrival) => shows(received, arrival.whole) && mayServe(arrival, request));
+  const sources = arrivals.filter((arrival) => shows(one, arrival.whole) && mayServe(arrival, request));
   if (sources.length === 0)
-    return isDueToKey(one, received)
+    return isDueToKey(one)
       ? undefined
       : `difference: a client gets a ${received.status} that is not meant for it`;
+  if (isNeverRenewed(one)) return 'stale: a slow page is not renewed';
   // The origin renews a stored response by naming its validator, whichever body it would have sent.
   if (one.own.some(({ status }) => status === 304)) return undefined;
   const renewals = sources.flatMap((source) =>
@@ -55,29 +65,70 @@ export function difference(one: Case): string | undefined {
   );
   const valid = [...sources, ...renewals].filter((source) => purges.every(({ at }) => at <= source.at));
   if (valid.length === 0) return 'stale: a client gets a purged response';
+  if (valid.every((source) => isOverwritten(one, source)))
+    return 'stale: a client gets what a write at its PoP has replaced';
   const overdueMs = (source: Arrival) => startedAt - answeredAt(source) - lifetimeMs(source) - SLACK_MS;
   if (valid.some((source) => overdueMs(source) <= 0 || isArriving(one, source)))
     return isRight ? undefined : lockout(one, valid);
   const usable = valid.filter(
     (source) => overdueMs(source) <= staleMs(source, 'while-revalidate') || coversError(one, source),
   );
-  if (usable.length === 0)
-    return `stale: a client gets an expired response${isSigned(request) ? ' for a signed link' : ''}`;
+  if (usable.length === 0) return `stale: a client gets an expired response${circumstanceOf(one, valid)}`;
   return isWithdrawn(one, usable) ? 'stale: a client gets a withdrawn response' : undefined;
 }
+
+function circumstanceOf({ request, own }: Case, sources: readonly Arrival[]): string {
+  if (isSigned(request)) return ' for a signed link';
+  if (own.some(({ status }) => status === 429)) return ' instead of its 429';
+  return sources.some(isShareable) ? '' : ' for one person';
+}
+
+/** Whether a guest gets a response from before a late one, for which an equal request at its PoP had stopped waiting. */
+function isNeverRenewed({ received, recording, arrivals, others, visit, request, startedAt }: Case): boolean {
+  const source = recording.arrivals[Number(received?.headers[ARRIVAL_ID])];
+  if (!source || isLate(source) || !isAnonymous(request)) return false;
+  const ids = others
+    .filter(
+      (other) =>
+        other.visit.person === visit.person && isAnonymous(other.request) && !other.request.headers.range,
+    )
+    .map(({ id }) => id);
+  return (
+    !request.headers.range &&
+    arrivals.some(
+      (late) =>
+        isLate(late) &&
+        !late.fault &&
+        ids.includes(late.request.headers[EXCHANGE_ID] ?? '') &&
+        mayServe(late, request) &&
+        answeredAt(late) + SLACK_MS < startedAt,
+    )
+  );
+}
+
+const isOverwritten = ({ others, visit, request, startedAt }: Case, source: Arrival): boolean =>
+  others.some(
+    (write) =>
+      write.request.method === 'PUT' &&
+      write.received?.status === 200 &&
+      write.request.target === request.target &&
+      write.visit.person.pop === visit.person.pop &&
+      source.at < write.startedAt &&
+      write.endedAt < startedAt,
+  );
 
 /** A PoP remembers a permission for longer than a plot lasts. */
 const wasAuthorized = ({ recording, page, request, startedAt }: Case): boolean =>
   [startedAt, ...recording.arrivals.filter((one) => one.page === page).map(({ at }) => at)].some(
-    (at) => representationOf(recording.plot, page, request, at).status === 200,
+    (at) => representationOf(recording, page, request, at).status === 200,
   );
 
 /** Whether the origin has answered the client's own request without the cookies that `key.cookies` removes. */
-const isDueToKey = ({ own, page, request }: Case, received: Received): boolean =>
-  own.some(
+const isDueToKey = (one: Case): boolean =>
+  one.own.some(
     (arrival) =>
-      shows(received, arrival.whole) &&
-      formsOf(page, request).some(({ cookie }) => cookie === arrival.request.headers.cookie),
+      shows(one, arrival.whole) &&
+      formsOf(one.page, one.request).some(({ cookie }) => cookie === arrival.request.headers.cookie),
   );
 
 /** Whether the client has come while another one was still reading this response from the origin. */
@@ -87,13 +138,15 @@ const isArriving = ({ others, startedAt }: Case, { request, fault }: Arrival): b
 function coversError(one: Case, source: Arrival): boolean {
   const { arrivals, page, request } = one;
   const { headers } = source.whole;
-  const hasFailed = wouldFailDirectly(one) || arrivals.some(({ fault, at }) => fault && at >= source.at);
-  if (!hasFailed || forbidsStale(headers)) return false;
-  return (
-    Boolean(page.rule.staleIfError) ||
-    staleMs(source, 'if-error') > 0 ||
-    !(isSigned(request) || says(headers, 's-maxage'))
-  );
+  const faults = arrivals.filter((later) => (later.fault || isLate(later)) && later.at >= source.at);
+  if ((!wouldFailDirectly(one) && faults.length === 0) || forbidsStale(headers)) return false;
+  if (page.rule.staleIfError) return true;
+  // A client's limit is no outage.
+  const isLimit = ({ fault }: Arrival) => fault === 429 || fault === 'quota';
+  const isOutage = wouldFailDirectly(one) || !(faults.every(isLimit) || one.own.slice(-1).some(isLimit));
+  const isCovered =
+    'lifetime' in page.rule && isShareable(source) && !isSigned(request) && !says(headers, 's-maxage');
+  return isOutage && (isCovered || staleMs(source, 'if-error') > 0);
 }
 
 /** Whether a PoP that had the response has passed on a refusal, or a private page to a guest, since its expiry. */
@@ -105,7 +158,7 @@ function isWithdrawn({ others, arrivals, startedAt, page }: Case, sources: reado
     others.filter(
       (other) =>
         (isAnonymous(other.request) || (arrival.whole.status !== 200 && !isSigned(other.request))) &&
-        other.visit.method !== 'POST' &&
+        isSafe(other.visit) &&
         other.received?.isWhole &&
         other.received.headers[ARRIVAL_ID] === String(arrival.id),
     );
@@ -145,8 +198,7 @@ function lockout(
   const hasGuests = others.some(
     (other) =>
       other.endedAt + keptMs > startedAt &&
-      (isAnonymous(other.request) ||
-        !representationOf(recording.plot, page, other.request, other.endedAt).member),
+      (isAnonymous(other.request) || !representationOf(recording, page, other.request, other.endedAt).member),
   );
   return hasGuests ? undefined : 'lockout: a member gets the page for guests long after the last guest';
 }

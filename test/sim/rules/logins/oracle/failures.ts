@@ -1,7 +1,7 @@
 /** No request may fail that would have worked directly from its own PoP, unless the origin has failed that very request. */
 import { ARRIVAL_ID, EXCHANGE_ID } from '../../history.ts';
-import { rangeOf } from '../../oracle/http.ts';
-import { type Case, SLACK_MS, wouldFailDirectly } from './case.ts';
+import { accepts, isSafe, rangeOf } from '../../oracle/http.ts';
+import { type Case, deathsOf, isAbandoned, SLACK_MS, wouldFailDirectly } from './case.ts';
 import { isAnonymous, isShareable, lifetimeMs } from './sharing.ts';
 
 /** `http.collapseTimeout`, ms. */
@@ -13,16 +13,15 @@ const PATIENCE_MS = 50_000;
 export function isError({ received, recording }: Case): boolean {
   const source = recording.arrivals[Number(received?.headers[ARRIVAL_ID])];
   return (
-    source?.fault === 'refused' || ![200, 206, 302, 304, 401, 402, 403, 404].includes(received?.status ?? 0)
+    source?.fault === 'refused' ||
+    ![200, 206, 302, 304, 401, 402, 403, 404, 412].includes(received?.status ?? 0)
   );
 }
 
 export function failure(one: Case): string | undefined {
-  const { received, visit, recording, own, startedAt, endedAt } = one;
-  const deaths = recording.plot.steps.flatMap((step) =>
-    step.type === 'kill' && step.at <= endedAt + SLACK_MS ? [step.pop] : [],
-  );
-  if (visit.leavesMs || deaths.includes(visit.person.pop)) return undefined;
+  const { received, own, startedAt, endedAt } = one;
+  const deaths = deathsOf(one);
+  if (isAbandoned(one)) return undefined;
   if (endedAt === Number.POSITIVE_INFINITY) return 'failure: a request never ends';
   if (wouldFailDirectly(one) || own.some(({ fault }) => fault && fault !== 'refused')) return undefined;
   const faults = one.arrivals.filter(({ fault }) => fault);
@@ -38,7 +37,10 @@ export function failure(one: Case): string | undefined {
     return isVersionGone(one) && (deaths.length > 0 || mayReadAlong(one))
       ? undefined
       : `failure: a download is cut${cause}`;
-  return endedAt - startedAt > PATIENCE_MS ? `failure: a request waits for a timeout${cause}` : undefined;
+  const ownMs = own.reduce((sum, { thinkMs }) => sum + thinkMs, 0);
+  return endedAt - startedAt - ownMs > PATIENCE_MS
+    ? `failure: a request waits for a timeout${cause}`
+    : undefined;
 }
 
 /** Only a body with a strong validator, or a segment, may reach others before its end. */
@@ -48,7 +50,7 @@ const mayReadAlong = ({ received, recording }: Case): boolean =>
 
 /** A response never mixes versions, so it is cut if the origin no longer has the one that it began with for its client's address. */
 const isVersionGone = ({ received, page, steps, direct, visit, endedAt }: Case): boolean =>
-  (steps.some(({ type }) => type === 'edit' || type === 'admit') ||
+  (steps.some(({ type }) => type === 'edit' || type === 'admit' || type === 'forget') ||
     page.logins.includes('address') ||
     (visit.person.has.includes('link') && page.linksExpireAt <= endedAt)) &&
   direct.some(({ stamp }) => stamp !== received?.stamps[0]?.text);
@@ -56,6 +58,8 @@ const isVersionGone = ({ received, page, steps, direct, visit, endedAt }: Case):
 export function corruption({ received, request, page }: Case): string | undefined {
   if (!received || request.method === 'HEAD' || ![200, 206].includes(received.status)) return undefined;
   const { status, headers, stamps, bytes, isIntact, isWhole } = received;
+  if (!accepts(request, headers['content-encoding'] ?? 'identity'))
+    return 'corruption: a body has a coding that its client does not accept';
   if (stamps.length > 1) return 'corruption: a body mixes two versions';
   if (!isWhole) return undefined;
   const range = status === 206 ? rangeOf(request) : undefined;
@@ -73,8 +77,9 @@ export function stampede(one: Case): string | undefined {
   if (
     steps.some(
       (step) =>
+        step.type === 'slow' ||
         (step.type === 'purge' && step.by !== 'other tag') ||
-        (step.type === 'visit' && step.method === 'POST'),
+        (step.type === 'visit' && !isSafe(step)),
     )
   )
     return undefined;
@@ -82,7 +87,7 @@ export function stampede(one: Case): string | undefined {
   const isReusable = ofGuests.every(
     (arrival) =>
       arrival.status === 404 ||
-      (isShareable(arrival) && !arrival.whole.headers.vary && lifetimeMs(arrival) > page.thinkMs + SLACK_MS),
+      (isShareable(arrival) && !arrival.whole.headers.vary && lifetimeMs(arrival) >= SLACK_MS),
   );
   if (!isReusable || arrivals.some(({ fault }) => fault)) return undefined;
   const plain = [one, ...others].filter(

@@ -1,6 +1,7 @@
 import type { Recording } from '../record.ts';
 import { caseOf, type Violation } from './case.ts';
 import { difference } from './differences.ts';
+import { effect } from './effects.ts';
 import { corruption, failure, stampede } from './failures.ts';
 import { leaksToPops, leakToClient } from './leaks.ts';
 
@@ -8,7 +9,8 @@ import { leaksToPops, leakToClient } from './leaks.ts';
 export function judge(recording: Recording): Violation[] {
   const ofClients = recording.exchanges.flatMap((exchange) => {
     const one = caseOf(recording, exchange);
-    const what = leakToClient(one) ?? corruption(one) ?? failure(one) ?? difference(one) ?? stampede(one);
+    const what =
+      leakToClient(one) ?? corruption(one) ?? failure(one) ?? effect(one) ?? difference(one) ?? stampede(one);
     return what ? [{ what, page: exchange.page, where: exchange.id }] : [];
   });
   const groups = Map.groupBy([...ofClients, ...leaksToPops(recording)], ({ what, page }) => what + page.path);

@@ -1,7 +1,7 @@
 /** The table of `docs/reference/sharing.md`, as the most that a cache may share. It has no code of the product. */
 
 import type { Headers } from '../../history.ts';
-import { hasOnlyAnalytics } from '../../oracle/http.ts';
+import { hasOnlyAnalytics, isSafe } from '../../oracle/http.ts';
 import { marksIn, UNKNOWN_LINKS } from '../marks.ts';
 import type { Page } from '../plot.ts';
 import type { Arrival, Request } from '../record.ts';
@@ -56,7 +56,7 @@ export const isAnswered = ({ fault }: Arrival): boolean =>
 export function isStorable(arrival: Arrival): boolean {
   const { page, request, whole, headers } = arrival;
   const { rule } = page;
-  if (!isAnswered(arrival) || rule.bypass || request.method === 'POST') return false;
+  if (!isAnswered(arrival) || rule.bypass || !isSafe(request)) return false;
   if ('set-cookie' in headers && !rule.ignore) return false;
   // Under `authorize`, the origin decides on each reader instead.
   if (rule.authorize) return true;
@@ -69,9 +69,18 @@ export function isStorable(arrival: Arrival): boolean {
 
 const varyOf = ({ headers }: Arrival): string[] => headers.vary?.toLowerCase().split(', ') ?? [];
 
+/** Only Cache-Control itself can release the response to a token. */
+function invitesSharing({ headers }: Arrival): boolean {
+  const general = { 'cache-control': headers['cache-control'] ?? '' };
+  const seconds = directiveOf(general, 's-maxage') ?? directiveOf(general, 'max-age') ?? 0;
+  return (
+    seconds > 0 && says(general, 'public', 's-maxage') && !says(general, 'private', 'no-store', 'no-cache')
+  );
+}
+
 /** Whether a response may be stored for other people, and so at other PoPs. */
 export function isShareable(arrival: Arrival): boolean {
-  const { page, request, status, headers } = arrival;
+  const { page, request, status } = arrival;
   const personal = personalHeadersOf(request);
   if (!isStorable(arrival)) return false;
   if (personal.length === 0 || page.rule.authorize) return true;
@@ -79,21 +88,22 @@ export function isShareable(arrival: Arrival): boolean {
   const isKnownLink = isSigned(request) && !UNKNOWN_LINKS.some((link) => request.target.includes(link));
   if (status !== 200 || request.method !== 'GET' || isKnownLink) return false;
   if (varyOf(arrival).some((name) => personal.includes(name))) return false;
-  if (personal.join() === 'authorization') return says(headers, 'public', 's-maxage');
+  if (personal.join() === 'authorization') return invitesSharing(arrival);
   return personal.join() === 'cookie' && hasOnlyAnalytics(request);
 }
 
 /** Whether the response to one request may be served for another one, at some time. */
 export function mayServe(arrival: Arrival, reader: Request): boolean {
   const { page, request, whole } = arrival;
-  if (request.target !== reader.target || reader.method === 'POST' || !isStorable(arrival)) return false;
+  if (request.target !== reader.target || !isSafe(reader) || !isStorable(arrival)) return false;
   const keyedCookiesOf = (one: Request) => formsOf(page, one)[1]?.cookie;
   if (keyedCookiesOf(request) !== keyedCookiesOf(reader)) return false;
   const { cookie, ...stripped } = reader.headers;
   const mayStrip = page.rule.stripCookies && whole.status === 200 && !varyOf(arrival).includes('cookie');
   return [...formsOf(page, reader), ...(mayStrip ? [stripped] : [])].some((headers) => {
     const isSame = (name: string) => request.headers[name] === headers[name];
-    if (!varyOf(arrival).every(isSame)) return false;
+    // The coding that a client gets is judged by itself.
+    if (!varyOf(arrival).every((name) => name === 'accept-encoding' || isSame(name))) return false;
     return PERSONAL_HEADERS.every(isSame) || (whole.status === 200 && isShareable(arrival));
   });
 }

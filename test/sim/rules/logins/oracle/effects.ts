@@ -1,0 +1,82 @@
+/** A request can change something at the origin. A client must be left in the state that it would have without a cache. */
+import { ARRIVAL_ID } from '../../history.ts';
+import { representationOf } from '../application.ts';
+import type { Page } from '../plot.ts';
+import type { Arrival } from '../record.ts';
+import { accountOf, changesSession } from '../state.ts';
+import { type Case, isAbandoned, SLACK_MS } from './case.ts';
+import { isStorable } from './sharing.ts';
+
+export const effect = (one: Case): string | undefined =>
+  isAbandoned(one)
+    ? undefined
+    : (lostSession(one) ?? spentQuota(one) ?? refusedWrite(one) ?? spentPicture(one) ?? detour(one));
+
+function lostSession({ caused, received, page }: Case): string | undefined {
+  const changes = caused.filter(changesSession);
+  if (changes.length === 0) return undefined;
+  return changes.some(({ headers }) => headers['set-cookie'] === received?.headers['set-cookie'])
+    ? undefined
+    : `effect: a client does not get its new session${page.rule.authorize ? ' under authorize' : ''}`;
+}
+
+/** Directly, the origin would have counted each of the client's requests once. */
+function spentQuota(one: Case): string | undefined {
+  const { page, received, recording, others, arrivals, request, startedAt } = one;
+  const { quota } = page;
+  if (!quota || recording.arrivals[Number(received?.headers[ARRIVAL_ID])]?.fault !== 'quota')
+    return undefined;
+  const sent = others.filter(
+    (other) =>
+      accountOf(other.request) === accountOf(request) &&
+      startedAt < other.endedAt + quota.windowMs + SLACK_MS,
+  );
+  if (sent.length >= quota.limit) return undefined;
+  // The rule Once allows a repetition after a parent, under `authorize`, and for a URL that can be stored.
+  const mayRepeat = arrivals.some(
+    (arrival) =>
+      isStorable(arrival) ||
+      (accountOf(arrival.request) === accountOf(request) &&
+        isOfParent(one, arrival) &&
+        mayUseParent(one, arrival)),
+  );
+  return mayRepeat || page.rule.authorize
+    ? undefined
+    : `effect: a client gets ${quota.status} for ${quota.counts} that it has not caused`;
+}
+
+/** Who has read the present version may replace it. `compress` is the operator's word that a weak ETag will do. */
+function refusedWrite({ received, copy, recording, page, request, endedAt }: Case): string | undefined {
+  if (received?.status !== 412 || !copy || (page.rule.compress && copy.headers['content-encoding']))
+    return undefined;
+  const { stamp, headers } = representationOf(recording, page, { ...request, method: 'GET' }, endedAt);
+  return copy.stamps[0]?.text === stamp && headers.etag?.startsWith('"')
+    ? 'effect: a client cannot write with the ETag that it has read'
+    : undefined;
+}
+
+const spentPicture = ({ pictureStatus }: Case): string | undefined =>
+  pictureStatus === 410 ? 'effect: a one-time picture is used up' : undefined;
+
+/** A balancer that hashes addresses would begin a session at another server than the one that the client's PoP reaches. */
+const detour = (one: Case): string | undefined =>
+  one.own.some((arrival) => isOfParent(one, arrival) && !mayUseParent(one, arrival))
+    ? 'effect: a request goes through a parent, although nothing like it could be stored'
+    : undefined;
+
+const isOfParent = ({ visit }: Case, { sender }: Arrival): boolean =>
+  sender !== undefined && sender !== visit.person.pop;
+
+const folderOf = ({ path }: Page): string | undefined => path.split('/')[1];
+
+function mayUseParent(
+  { recording: { plot, arrivals }, page, visit }: Case,
+  { at, request }: Arrival,
+): boolean {
+  if (plot.site.shield !== 'auto') return plot.site.shield === 'home';
+  if (request.target.endsWith('.zip') || page.rule.lifetime) return true;
+  const earlier = arrivals.filter((one) => one.at < at);
+  const ofPop = earlier.filter(({ sender }) => sender === visit.person.pop);
+  const isOutOfReach = ofPop.some((one) => one.fault && one.fault !== 'quota' && at < one.at + SLACK_MS);
+  return isOutOfReach || earlier.some((one) => folderOf(one.page) === folderOf(page) && isStorable(one));
+}
