@@ -3,13 +3,12 @@ import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { commonVariant, isParticular } from '../../../protocol/core/replica.ts';
-import type { Discarded } from '../../../protocol/replication/parent-messages.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { heldAfterFailure, reuseOf, type Selected } from '../cache/lookup.ts';
+import { heldAfterFailure, reuseOf } from '../cache/lookup.ts';
 import { NO_BODY, type Reply, type Sent, withEnded } from '../cache/reply.ts';
-import type { Forwarded, Source } from '../cache/source.ts';
+import type { Source } from '../cache/source.ts';
 import { ageOf, type StoredResponse } from '../cache/stored-response.ts';
 import { failureReply, isOfCache } from '../delivery/errors.ts';
 import { DOUBT_MS } from '../fills/endless.ts';
@@ -25,14 +24,14 @@ import type { OriginResponse } from '../origins/origin.ts';
 import { passedReply } from '../proxy/pass.ts';
 import { forwardRead, passRange } from '../proxy/reads.ts';
 import { codingOf } from '../semantics/fields.ts';
-import { type CodedResponse, offerOf, widenedFor } from '../semantics/offered-codings.ts';
+import { offerOf, widenedFor } from '../semantics/offered-codings.ts';
 import { parseRanges, rangeIn } from '../semantics/ranges.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { evaluate, revalidationFields } from '../semantics/validators.ts';
 import { mayServeCommon, variantFor } from '../semantics/variants.ts';
-import { type RequestLines, variantOf } from '../semantics/vary.ts';
+import { variantOf } from '../semantics/vary.ts';
 import type { MarkerKeeper } from './markers.ts';
-import { joinBriefly, type PersonalWaiter } from './personal-wait.ts';
+import { type Attempted, type BodyLock, isRetry, type Miss, type Retry } from './miss.ts';
 
 // A fill has one outcome, but its collapsed requests differ in headers, ranges and time of arrival. This file decides
 // for each request whether it may use the outcome. If not, `misses.ts` makes another attempt.
@@ -56,36 +55,6 @@ export const OBTAINED = {
   verified: { kind: 'revalidated', detail: 'digest' },
   removed: { kind: 'revalidated', detail: 'removed' },
 } as const satisfies Record<string, Source>;
-
-/** Holds the requests that wait for the end of a body. The first fill that has a whole one releases it. */
-type BodyLock = Lock<Fill | 'broken'>;
-
-/** A request that needs a fetch or a revalidation, and what its attempts have shown. */
-export interface Miss extends PersonalWaiter {
-  readonly why: Forwarded;
-  /** Whether the request has already waited for the miss rate of its network. */
-  readonly isDelayed: boolean;
-  /** Whether the head of the file is fresh, and only slices are missing. That head is then no reply. */
-  readonly lacksSlices?: boolean;
-  /** Whether its client has already got a stale response. */
-  readonly isBackground?: boolean;
-  /** Whether the range reaches past the known end of the file. */
-  readonly isPastEnd?: boolean;
-  attempts: number;
-  /** The stored response to revalidate. */
-  stale: Selected | undefined;
-  /** Whether other PoPs may have a matching response. */
-  askPeers: boolean;
-  /** Whether the request needs its own fetch, because the one that it has waited for had no response for it. */
-  uncollapsed: boolean;
-  /** The name of the passes for whose response the request has already waited. */
-  waitedFor?: string;
-  /** The lock of a slow body that has let this request go. Its own response may release the others. */
-  bodyLock?: BodyLock;
-  /** Set once the response to the request without cookies has been discarded. */
-  discarded?: Discarded;
-  marker?: Source['marker'];
-}
 
 /** A fill and its state at the time when a request started or joined it. */
 interface Part extends Joined {
@@ -115,16 +84,13 @@ export class Outcomes {
     this.#fills = fills;
   }
 
-  /**
-   * Returns `undefined` if the request cannot use the outcome. `miss` then tells what its next attempt needs. `taken` is the
-   * fill that the lock gives it, by default the one that it has `joined`.
-   */
+  /** `taken` is the fill that the lock gives the request, by default the one that it has `joined`. */
   async replyOf(
     miss: Miss,
     wanted: FillRequest,
     joined: Joined,
     taken: Joined | Promise<Joined | undefined> = joined,
-  ): Promise<Reply | undefined> {
+  ): Promise<Attempted> {
     const { clock, index } = this.#context.deps;
     const { key, key16, site } = wanted.resolved;
     const [whole, late] = [joined.fill.ending, joined.fill.result !== undefined];
@@ -139,17 +105,16 @@ export class Outcomes {
       !this.#fills.records.get(key16).wasReusable &&
       !(await atMost(clock, DOUBT_MS, fill.done)) &&
       !fill.ending;
-    miss.uncollapsed ||= !outcome || isEndless;
     const part = { fill, leader, wanted, whole, late, ordinal };
-    const reply = outcome && !isEndless ? await this.#of(miss, part, outcome) : undefined;
-    if (!reply && !leader) fill.waiters.remove(wanted.requester);
-    return reply;
+    const result: Attempted =
+      outcome && !isEndless ? await this.#of(miss, part, outcome) : { reason: 'unshared' };
+    if (isRetry(result) && !leader) fill.waiters.remove(wanted.requester);
+    return result;
   }
 
-  #of(miss: Miss, part: Part, outcome: FillOutcome): Reply | undefined | Promise<Reply | undefined> {
+  #of(miss: Miss, part: Part, outcome: FillOutcome): Attempted | Promise<Attempted> {
     const { fill, leader, wanted } = part;
     const { resolved, stripped } = wanted;
-    if (leader && stripped?.expected) miss.marker = comparisonIn(outcome);
     if (leader && stripped && !wanted.isForChild) {
       if (outcome.kind === 'discarded') this.#markers.discarded(resolved, stripped, outcome.why);
       else if ('stored' in outcome) this.#markers.matched(resolved, stripped);
@@ -157,30 +122,30 @@ export class Outcomes {
     if (outcome.kind === 'stored') return this.#ofStored(miss, part, outcome);
     if (outcome.kind === 'streaming') return this.#ofStreaming(miss, part, outcome);
     if (outcome.kind === 'discarded') {
-      if (stripped) miss.discarded = leader ? outcome.why : 'inconclusive';
+      const discarded = stripped && (leader ? outcome.why : 'inconclusive');
+      if (outcome.why === 'inconclusive') return { reason: 'discarded', discarded, stale: miss.stale };
       // Only the client's own response can tell whether the stored one is still right for it.
-      if (outcome.why !== 'inconclusive') miss.stale = undefined;
-      return undefined;
+      const marker = leader && stripped?.expected ? 'differed' : undefined;
+      return { reason: 'discarded', discarded, stale: undefined, marker };
     }
     if (outcome.kind === 'uncacheable' && leader) return this.#ofUncacheable(miss, wanted, outcome);
     // An origin may refuse background requests, and the response to another client's range says nothing of the file.
     const isTelling = outcome.kind === 'failed' ? !isOfCache(outcome.error) : outcome.why !== 'partial';
-    if (!isTelling || (!leader && fill.isOwnRequest)) return undefined;
-    miss.uncollapsed = true;
-    if (outcome.kind === 'uncacheable') {
-      // That response withdraws the expired one, so a 304 for it would be of no use.
-      if (!isDistress(outcome.response.status)) miss.stale = undefined;
-      return undefined;
-    }
+    if (!isTelling || (!leader && fill.isOwnRequest)) return { reason: 'unrelated' };
+    if (outcome.kind === 'uncacheable')
+      return { reason: isDistress(outcome.response.status) ? 'unshared' : 'withdrawn' };
     const stale = this.staleAfter(miss, outcome.error);
-    return stale ?? (leader ? failureReply(outcome.error, this.#context.pop, miss.why) : undefined);
+    return (
+      stale ?? (leader ? failureReply(outcome.error, this.#context.pop, miss.why) : { reason: 'unshared' })
+    );
   }
 
-  #ofStored(miss: Miss, joined: Part, outcome: Of<'stored'>): Reply | undefined {
+  #ofStored(miss: Miss, joined: Part, outcome: Of<'stored'>): Attempted {
     const { replica, how, personal } = outcome;
     const stored = this.#context.stored(replica, miss.exchange.resolved.site);
     const now = this.#context.deps.demand.now();
-    if (!this.#mayUse(miss, joined, how, stored, now)) return undefined;
+    const retry = this.#whyUnusable(miss, joined, how, stored, now);
+    if (retry) return retry;
     const source = { why: miss.why, isCollapsed: !joined.leader, ...OBTAINED[how] };
     const reply = this.#cache.storedReply(stored, source, now);
     return {
@@ -195,44 +160,48 @@ export class Outcomes {
     };
   }
 
-  /** Whether a request may use the replica with which its fill has ended. */
-  #mayUse(miss: Miss, joined: Part, how: Of<'stored'>['how'], stored: StoredResponse, now: number): boolean {
+  /** Returns `undefined` if a request may use the replica with which its fill has ended. */
+  #whyUnusable(
+    miss: Miss,
+    joined: Part,
+    how: Of<'stored'>['how'],
+    stored: StoredResponse,
+    now: number,
+  ): Retry | undefined {
     const { fill } = joined;
     const { index } = this.#context.deps;
     const { request } = miss.exchange;
     const { replica } = stored;
     const validity = index.validity(replica);
     const isSelected = stored.selectedBy(request.lines);
-    // If the peer's replica is stale or another variant, the next attempt must go to the origin.
-    miss.askPeers = false;
-    miss.stale = isSelected && validity !== 'gone' ? { stored, validity } : undefined;
-    if (!miss.stale) {
+    const stale = isSelected && validity !== 'gone' ? { stored, validity } : undefined;
+    const retry = { reason: 'unusable-replica', stale } as const;
+    if (!stale) {
       // The fill lasts until that replica is stored, and the next attempt must not join it again.
       if (how === 'peer') this.#fills.withdraw(fill);
       // Another response may have replaced the one that the origin has just confirmed for this request.
       const isConfirmedForIt = isSelected && joined.leader && how !== 'peer';
-      return isConfirmedForIt && !fill.invalidated && !index.purgedSince(fill.ticket, replica.tags);
+      return isConfirmedForIt && !fill.invalidated && !index.purgedSince(fill.ticket, replica.tags)
+        ? undefined
+        : retry;
     }
     // While purges may be missing, even a replica that the origin has just confirmed counts as stale.
     const isConfirmed = validity === 'valid' || (how !== 'peer' && index.isTrusted(replica));
-    if (!isConfirmed || (how === 'peer' && (!stored.fresh(now) || stored.isUnconfirmed))) return false;
+    if (!isConfirmed || (how === 'peer' && (!stored.fresh(now) || stored.isUnconfirmed))) return retry;
     // A response without a lifetime may be personal, so a 304 holds only for the request that has got it. A client that
     // demands a revalidation has not got one from a peer.
     const needsOwn =
-      how === 'peer'
-        ? reuseOf(miss.stale, request, now) !== 'fresh'
-        : !joined.leader && stored.lifetimeMs === 0;
-    miss.uncollapsed ||= needsOwn;
-    return !needsOwn;
+      how === 'peer' ? reuseOf(stale, request, now) !== 'fresh' : !joined.leader && stored.lifetimeMs === 0;
+    return needsOwn ? { ...retry, needsOwn } : undefined;
   }
 
-  async #ofStreaming(miss: Miss, joined: Part, streaming: Streaming): Promise<Reply | undefined> {
+  async #ofStreaming(miss: Miss, joined: Part, streaming: Streaming): Promise<Attempted> {
     const { exchange, why } = miss;
     const { fill, leader, wanted, whole } = joined;
     const { deps, pop } = this.#context;
     const { request } = exchange;
-    const lines = widenedFor(codedResponseOf(streaming), request.lines);
-    if (!leader && !this.#mayShare(miss, joined, streaming, lines)) return undefined;
+    const reason = leader ? undefined : this.#whyNotShared(request, joined, streaming);
+    if (reason) return { reason };
     // The client leaves before the body, for which the fill was started.
     if (request.method === 'HEAD') fill.waiters.retain();
     // An origin that has ignored the range would do so again.
@@ -244,8 +213,8 @@ export class Outcomes {
     if (leader && bodyLock) void streaming.stored.then((replica) => replica && bodyLock.release(fill));
     if (!leader && !whole && !mayReadAlong(wanted.resolved, streaming)) {
       const first = await this.#awaitBody(miss, fill, streaming);
-      if (first !== fill)
-        return first && this.replyOf(miss, wanted, this.#fills.move(wanted.requester, fill, first));
+      if (isRetry(first)) return first;
+      if (first !== fill) return this.replyOf(miss, wanted, this.#fills.move(wanted.requester, fill, first));
     }
     const { status, headers, body, length, file, isReusable, rule, isFromPeer, receivedAt } = streaming;
     return {
@@ -270,7 +239,7 @@ export class Outcomes {
             isCollapsed: !leader,
             isReusable,
             rule,
-            marker: miss.marker,
+            marker: leader && wanted.stripped?.expected ? 'matched' : miss.marker,
           },
       age: leader && !isFromPeer ? undefined : ageOf(streaming, deps.demand.now()),
       receivedAt,
@@ -296,65 +265,53 @@ export class Outcomes {
     };
   }
 
-  /** Whether a collapsed request may use the response that is arriving for another one. */
-  #mayShare(miss: Miss, { fill, late, ordinal }: Part, streaming: Streaming, lines: RequestLines): boolean {
-    const { request } = miss.exchange;
+  /** Returns `undefined` if a collapsed request may use the response that is arriving for another one. */
+  #whyNotShared(
+    request: EdgeRequest,
+    part: Part,
+    streaming: Streaming,
+  ): 'unrelated' | 'unshared' | undefined {
+    const { fill, late, ordinal } = part;
+    const { status, headers, variant, names } = streaming;
     const now = this.#context.deps.demand.now();
-    const head = { status: streaming.file ? 200 : streaming.status, headers: streaming.headers };
-    if (variantFor(lines, head) !== streaming.variant) {
-      // Unless Vary tells the requests apart, the next attempt would join the same fill.
-      miss.uncollapsed ||= variantOf(streaming.names, lines) === commonVariant(streaming.variant);
-      return false;
-    }
-    if (!isParticular(streaming.variant) && !mayServeCommon(lines, head, streaming.names)) {
-      miss.uncollapsed = true;
-      return false;
-    }
+    const head = { status: streaming.file ? 200 : status, headers };
+    const lines = widenedFor({ status, offer: offerOf(variant), coding: codingOf(headers) }, request.lines);
+    // Unless Vary tells the requests apart, the next attempt would join the same fill.
+    if (variantFor(lines, head) !== variant)
+      return variantOf(names, lines) === commonVariant(variant) ? 'unshared' : 'unrelated';
+    if (!isParticular(variant) && !mayServeCommon(lines, head, names)) return 'unshared';
     // The tags of the response were unknown when this request joined, perhaps after a purge of one.
     const isPurged =
       fill.ticket.ordinal < ordinal && this.#context.deps.index.purgedSince(fill.ticket, fill.tags);
     const isExpired = now - streaming.bornAt >= streaming.lifetimeMs;
-    // If a response has expired on its way, so will the next. Its waiters would be served one after the other.
-    miss.uncollapsed ||= isExpired && !late;
     if (isPurged || !streaming.body.joinable || isExpired) {
       this.#fills.withdraw(fill);
-      return false;
+      // If a response has expired on its way, so will the next. Its waiters would be served one after the other.
+      return isExpired && !late ? 'unshared' : 'unrelated';
     }
-    if (!late || reuseOf({ stored: streaming, validity: 'valid' }, request, now) === 'fresh') return true;
-    miss.uncollapsed = true;
-    return false;
+    const isFresh = !late || reuseOf({ stored: streaming, validity: 'valid' }, request, now) === 'fresh';
+    return isFresh ? undefined : 'unshared';
   }
 
-  /** Waits for a whole body as the lock allows. Returns its fill, or `undefined` if the request needs another attempt. */
-  async #awaitBody(miss: Miss, fill: Fill, { body }: Streaming): Promise<Fill | undefined> {
+  /** Waits for a whole body as the lock allows, and returns its fill. */
+  async #awaitBody(miss: Miss, fill: Fill, { body }: Streaming): Promise<Fill | Retry> {
     const { request, permit } = miss.exchange;
-    const {
-      deps: { clock },
-      options: { collapseTimeoutMs },
-    } = this.#context;
-    const lock: BodyLock = this.#bodyLocks.get(fill) ?? new Lock(clock, collapseTimeoutMs);
+    const { deps, options } = this.#context;
+    const lock: BodyLock = this.#bodyLocks.get(fill) ?? new Lock(deps.clock, options.collapseTimeoutMs);
     if (!this.#bodyLocks.has(fill))
       void body.arrived().then((isWhole) => lock.release(isWhole ? fill : 'broken'));
     this.#bodyLocks.set(fill, lock);
     const isPersonal = request.lane === 'personal';
     const first = await (isPersonal
-      ? joinBriefly(this.#context, miss, lock)
+      ? miss.personalWait(lock)
       : lock.join({ isCacheable: true, signal: permit.signal }));
     permit.signal.throwIfAborted();
-    if (!first) {
-      miss.uncollapsed = true;
-      // A parent would let the request wait for the same body.
-      miss.askPeers = false;
-      if (!isPersonal) miss.bodyLock = lock;
-    } else if (first !== fill) this.#fills.withdraw(fill);
-    return first === 'broken' ? undefined : first;
+    if (!first) return { reason: 'slow-body', lock: isPersonal ? undefined : lock };
+    if (first !== fill) this.#fills.withdraw(fill);
+    return first === 'broken' ? { reason: 'unrelated' } : first;
   }
 
-  async #ofUncacheable(
-    miss: Miss,
-    wanted: FillRequest,
-    outcome: Of<'uncacheable'>,
-  ): Promise<Reply | undefined> {
+  async #ofUncacheable(miss: Miss, wanted: FillRequest, outcome: Of<'uncacheable'>): Promise<Attempted> {
     const { exchange } = miss;
     const { response, isStorable = false } = outcome;
     const record = this.#fills.records.edit(exchange.resolved.key16);
@@ -379,7 +336,7 @@ export class Outcomes {
     if (exchange.request.range !== undefined && wasteful(response)) {
       // The client wants only a range, and the large body cannot be stored. Retry with the range.
       response.body.destroy();
-      return undefined;
+      return { reason: 'unrelated' };
     }
     if (!isUnmodified(exchange.request, wanted, response))
       return passedReply(this.#context, exchange, response, source);
@@ -389,12 +346,11 @@ export class Outcomes {
   }
 
   /** Continues after the origin has sent no usable head. The whole file is fetched only if the client wants all of it. */
-  async #withoutSlices(miss: Miss): Promise<Reply | undefined> {
+  async #withoutSlices(miss: Miss): Promise<Attempted> {
     const { exchange, why } = miss;
     const outdated = miss.stale?.stored.replica;
-    miss.stale = undefined;
     if (outdated) await this.#context.deps.index.drop(outdated.key16, outdated.variant);
-    if ((exchange.request.range ?? 'bytes=0-') === 'bytes=0-') return undefined;
+    if ((exchange.request.range ?? 'bytes=0-') === 'bytes=0-') return { reason: 'outdated' };
     const source = { kind: 'miss', why, detail: 'partial' } as const;
     return this.#cache.partialReply(exchange, source) ?? forwardRead(this.#context, exchange, source);
   }
@@ -427,18 +383,6 @@ export class Outcomes {
     const isLate = await Promise.race([pending.then(() => false), late.then(() => true)]);
     return isLate ? this.staleAfter(miss, new PresageError('ORIGIN_TIMEOUT')) : undefined;
   }
-}
-
-const codedResponseOf = ({ status, variant, headers }: Streaming): CodedResponse => ({
-  status,
-  offer: offerOf(variant),
-  coding: codingOf(headers),
-});
-
-/** Returns how the comparison with a marker has ended, if the origin's response allowed one. */
-function comparisonIn(outcome: FillOutcome): Source['marker'] {
-  if (outcome.kind === 'discarded') return outcome.why === 'inconclusive' ? undefined : 'differed';
-  return outcome.kind === 'streaming' ? 'matched' : undefined;
 }
 
 /** Whether the origin would have sent a 304, had it got the conditions of the client. */

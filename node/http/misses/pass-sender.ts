@@ -1,7 +1,6 @@
 import { coded } from '../../../protocol/core/errors.ts';
 import { isDistress, isFailure } from '../../../protocol/core/origin-statuses.ts';
 import { isParticular } from '../../../protocol/core/replica.ts';
-import type { Stripped } from '../../../protocol/replication/parent-messages.ts';
 import { ABANDONED } from '../admission/quotas.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache } from '../cache/cache.ts';
@@ -33,7 +32,8 @@ import { confirms } from '../semantics/validators.ts';
 import { variantFor } from '../semantics/variants.ts';
 import { isOwnResponse, whyNotCrossing, withdraws } from './crossings.ts';
 import type { MarkerKeeper } from './markers.ts';
-import { type Miss, OBTAINED, type Outcomes } from './outcomes.ts';
+import type { Attempted, Miss } from './miss.ts';
+import { OBTAINED, type Outcomes } from './outcomes.ts';
 import { copyAfterMarker } from './peer-copies.ts';
 import { unattended } from './unattended.ts';
 
@@ -80,8 +80,7 @@ export class PassSender {
     this.#parts = parts;
   }
 
-  /** Returns `undefined` if the response was of no use, and the request must be sent in another form. */
-  async send(pass: Pass): Promise<Reply | undefined> {
+  async send(pass: Pass): Promise<Attempted> {
     const { miss, sent } = pass;
     const { fills, outcomes } = this.#parts;
     const { request, resolved, permit, interim } = miss.exchange;
@@ -138,14 +137,10 @@ export class PassSender {
     }
   }
 
-  async #received(
-    pass: Pass,
-    { own, hasChanged, cancel }: Sending,
-    received: Fetched,
-  ): Promise<Reply | undefined> {
+  async #received(pass: Pass, { own, hasChanged, cancel }: Sending, received: Fetched): Promise<Attempted> {
     const { miss, sent } = pass;
     const { resolved } = sent;
-    const { fills, outcomes } = this.#parts;
+    const { fills, markers, outcomes } = this.#parts;
     const { response } = received;
     let fetched = received;
     fills.pauses.observe(resolved, sent.lines, response);
@@ -175,8 +170,12 @@ export class PassSender {
           why: miss.why,
           detail: 'set-cookie',
         });
-      const valid = await this.#validated(pass, sent.stripped, fetched.response);
-      if (!valid) return undefined;
+      const valid = await validated(this.#context, resolved, sent.stripped, fetched.response);
+      if (typeof valid === 'string') {
+        markers.discarded(resolved, sent.stripped, valid);
+        return { reason: 'discarded', discarded: valid, stale: miss.stale };
+      }
+      markers.matched(resolved, sent.stripped);
       fetched = { ...fetched, response: valid };
     }
     return this.#replyOf(pass, fetched, hasChanged(), cancel);
@@ -204,12 +203,11 @@ export class PassSender {
     { miss, sent, leave }: Pass,
     own: StoredResponse,
     freshened: Freshened | undefined,
-  ): Promise<Reply | undefined> {
+  ): Promise<Attempted> {
     const { index, demand } = this.#context.deps;
     if (freshened?.kind !== 'stored') {
       await index.drop(own.replica.key16, own.replica.variant);
-      miss.stale = undefined;
-      return undefined;
+      return { reason: 'outdated' };
     }
     leave('again');
     const source = { why: miss.why, ...OBTAINED.revalidated };
@@ -221,29 +219,13 @@ export class PassSender {
     return { ...reply, personal: sent.stripped ? undefined : freshened.personal };
   }
 
-  async #validated(
-    { miss, sent: { resolved } }: Pass,
-    stripped: Stripped,
-    response: OriginResponse,
-  ): Promise<OriginResponse | undefined> {
-    const { markers } = this.#parts;
-    const result = await validated(this.#context, resolved, stripped, response);
-    if (typeof result !== 'string') {
-      markers.matched(resolved, stripped);
-      return result;
-    }
-    markers.discarded(resolved, stripped, result);
-    miss.discarded = result;
-    return undefined;
-  }
-
   /** Stores the origin's response if it may cross, and otherwise passes it on. */
   #replyOf(
     pass: Pass,
     fetched: Fetched,
     hasChanged: boolean,
     cancel: () => void,
-  ): Reply | Promise<Reply | undefined> {
+  ): Reply | Promise<Attempted> {
     const { miss, sent } = pass;
     const { markers } = this.#parts;
     const { exchange } = miss;
@@ -271,7 +253,7 @@ export class PassSender {
     fetched: Fetched,
     policy: CachePolicy,
     cancel: () => void,
-  ): Promise<Reply | undefined> {
+  ): Promise<Attempted> {
     const { fills, outcomes } = this.#parts;
     const { request, resolved } = miss.exchange;
     const { response } = fetched;

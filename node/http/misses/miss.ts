@@ -1,0 +1,84 @@
+import type { Discarded } from '../../../protocol/replication/parent-messages.ts';
+import type { Exchange } from '../admission/exchange.ts';
+import type { Selected } from '../cache/lookup.ts';
+import type { Reply } from '../cache/reply.ts';
+import type { Forwarded, Source } from '../cache/source.ts';
+import type { Fill } from '../fills/fill.ts';
+import type { Lock } from '../fills/lock.ts';
+import type { PersonalWait } from './personal-wait.ts';
+
+/** Holds the requests that wait for the end of a body. The first fill that has a whole one releases it. */
+export type BodyLock = Lock<Fill | 'broken'>;
+
+/** A request that needs a fetch or a revalidation, and what its earlier attempts have shown. */
+export interface Miss {
+  readonly exchange: Exchange;
+  readonly why: Forwarded;
+  /** The stored response to revalidate. */
+  readonly stale: Selected | undefined;
+  readonly personalWait: PersonalWait;
+  /** Whether the request has already waited for the miss rate of its network. */
+  readonly isDelayed?: boolean;
+  /** Whether the head of the file is fresh, and only slices are missing. That head is then no reply. */
+  readonly lacksSlices?: boolean;
+  /** Whether its client has already got a stale response. */
+  readonly isBackground?: boolean;
+  /** Whether the range reaches past the known end of the file. */
+  readonly isPastEnd?: boolean;
+  /** Whether other PoPs may have a matching response. */
+  readonly askPeers?: boolean;
+  /** Whether the request needs its own fetch, because the one that it has waited for had no response for it. */
+  readonly uncollapsed?: boolean;
+  /** The name of the passes for which the request has already waited. */
+  readonly waitedFor?: string;
+  /** The lock of a slow body that has let this request go. Its own response may release the others. */
+  readonly bodyLock?: BodyLock | undefined;
+  /** Set once the response to the request without cookies has been discarded. */
+  readonly discarded?: Discarded | undefined;
+  readonly marker?: Source['marker'];
+}
+
+/** Why an attempt has ended without a reply. */
+export type Retry =
+  /** The fetch says nothing about this request: it was abandoned or purged, or was for another variant or range. */
+  | { readonly reason: 'unrelated' }
+  /** The fetch has taken too long or failed, or its response is only for its own client. */
+  | { readonly reason: 'unshared' }
+  /** Like `unshared`, and that response withdraws the expired one. */
+  | { readonly reason: 'withdrawn' }
+  /** The stored response cannot be revalidated. */
+  | { readonly reason: 'outdated' }
+  /** Another pass has left a marker, or renewed the response. */
+  | { readonly reason: 'waited'; readonly name: string }
+  /** The fill has ended with a replica that is stale for this request, or is another variant. */
+  | { readonly reason: 'unusable-replica'; readonly stale: Selected | undefined; readonly needsOwn?: boolean }
+  | { readonly reason: 'slow-body'; readonly lock: BodyLock | undefined }
+  /** The response to a request without cookies was of no use. */
+  | ({ readonly reason: 'discarded' } & Pick<Miss, 'discarded' | 'stale' | 'marker'>);
+
+export type Attempted = Reply | Retry;
+
+export const isRetry = (result: object): result is Retry => 'reason' in result;
+
+/** Returns the state for the next attempt. */
+export function after(miss: Miss, retry: Retry): Miss {
+  switch (retry.reason) {
+    case 'unrelated':
+      return miss;
+    case 'unshared':
+      return { ...miss, uncollapsed: true };
+    case 'withdrawn':
+      return { ...miss, uncollapsed: true, stale: undefined };
+    case 'outdated':
+      return { ...miss, stale: undefined };
+    case 'waited':
+      return { ...miss, waitedFor: retry.name };
+    case 'unusable-replica':
+      return { ...miss, askPeers: false, stale: retry.stale, ...(retry.needsOwn && { uncollapsed: true }) };
+    case 'slow-body':
+      // A parent would let the request wait for the same body.
+      return { ...miss, uncollapsed: true, askPeers: false, bodyLock: retry.lock };
+    case 'discarded':
+      return { ...miss, discarded: retry.discarded, stale: retry.stale, marker: retry.marker };
+  }
+}
