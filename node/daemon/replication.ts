@@ -106,8 +106,8 @@ export function servePeers(
       edge.replication.sliceOnBehalf(site, slice, { network: from, signal }, isReplication, headers),
     refresh: (site, name) => edge.refresher.refreshOnBehalf(site, name),
     isLocalOnly(replica) {
-      const { isUnconfirmed, fitsRules, followsSidecar } = edge.parse(replica);
-      return isUnconfirmed || !fitsRules || followsSidecar;
+      const stored = edge.parse(replica);
+      return stored.validity(store.replicas) === 'unconfirmed' || !stored.fitsRules || stored.followsSidecar;
     },
     isUncacheable: (key16) => !BY_CHANCE.has(edge.fills.cacheability.whyUncacheable(key16) ?? 'partial'),
   });

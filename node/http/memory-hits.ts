@@ -54,7 +54,7 @@ export class MemoryHits {
     const stored = this.#select(requested, now);
     const verdict =
       stored && requested.request.conditional ? this.#verdict(requested.request, stored) : 'proceed';
-    if (!stored || stored.file || stored.isUnconfirmed || verdict === 'failed') return undefined;
+    if (!stored || stored.file || verdict === 'failed') return undefined;
     const { replica } = stored;
     if (lacksParameters(replica.status, requested.request)) return undefined;
     if (replica.status >= 400 && requested.resolved.effectiveRules.settings.errorPages) return undefined;

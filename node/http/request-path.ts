@@ -121,7 +121,7 @@ async function read(parts: Parts, exchange: OpenExchange): Promise<Reply> {
 
 async function lookUp({ cache, confirmations }: Parts, exchange: Exchange): Promise<Found> {
   const found = await cache.lookUp(exchange);
-  return found.stale?.stored.isUnconfirmed ? confirmations.resolve(exchange, found.stale) : found;
+  return found.stale?.validity === 'unconfirmed' ? confirmations.resolve(exchange, found.stale) : found;
 }
 
 /** Gives a reply all the bytes that its request wants: those of a file that has grown, and those of its slices. */

@@ -42,8 +42,7 @@ export class Cache {
     if (!selected) return { why, reply: this.partialReply(requested, { kind: 'hit' }) };
     const { stored } = selected;
     const reuse = reuseOf(selected, request, now);
-    if (reuse === 'revalidate' || stored.isUnconfirmed)
-      return { why: stored.fresh(now) ? 'request' : 'stale', stale: selected };
+    if (reuse === 'revalidate') return { why: stored.fresh(now) ? 'request' : 'stale', stale: selected };
     return {
       why,
       reply: this.storedReply(

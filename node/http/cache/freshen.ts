@@ -31,8 +31,10 @@ export async function freshen(
   stored: StoredResponse,
   { ticket, response, requestedAt, receivedAt }: Fetched,
 ): Promise<Freshened | undefined> {
+  const { index } = context.deps;
   const update = storedFields(response, []);
-  if (stored.isUnconfirmed || !confirms(update, stored.headers, response.receivedAt)) return undefined;
+  if (stored.validity(index) === 'unconfirmed' || !confirms(update, stored.headers, response.receivedAt))
+    return undefined;
   const kept = stored.headers.filter(([name]) => name !== 'set-cookie' || stored.setsCookie);
   const headers = freshenedFields(kept, update);
   const policy = context.cachePolicyOf(resolved, { status: stored.status, headers }, response.receivedAt);
@@ -41,7 +43,6 @@ export async function freshen(
   const known = new Set(surrogateKeysOf(stored.headers));
   if (surrogateKeysOf(update).some((key) => !known.has(key)) || !areStorable(shared)) return undefined;
   const isRoutine = differOnlyInTime(shared, stored.headers);
-  const { index } = context.deps;
   const replica = await index.refresh(ticket, stored.replica, shared, requestedAt, receivedAt, isRoutine);
   if (replica)
     return { kind: 'stored', replica, personal: update.filter(([name]) => policy.omit.includes(name)) };

@@ -1,14 +1,13 @@
-import type { Validity } from '../../../protocol/core/replica.ts';
 import type { EdgeRequest, Resolved } from '../admission/request.ts';
 import { INVALID } from '../semantics/directives.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { EdgeContext, HitContext } from './context.ts';
-import { type Aged, isFromFuture, type StoredResponse } from './stored-response.ts';
+import { type Aged, isFromFuture, type StoredResponse, type StoredValidity } from './stored-response.ts';
 
 /** A stored response that matches a request. */
 export interface Selected {
   readonly stored: StoredResponse;
-  readonly validity: Validity;
+  readonly validity: StoredValidity;
 }
 
 /** Finds the stored response for a request. */
@@ -33,7 +32,7 @@ export class Lookup {
     for (const replica of replicas) {
       const stored = this.#context.stored(replica, resolved.site);
       if ((best && !isPreferred(stored, best.stored)) || !stored.selectedBy(lines)) continue;
-      const validity = index.validity(replica);
+      const validity = stored.validity(index);
       if (validity === 'gone') continue;
       best = { stored, validity };
     }
@@ -71,11 +70,11 @@ export type Reuse = 'fresh' | 'while-revalidating' | 'revalidate';
 
 /** Decides whether a selected response can be served without revalidation (RFC 9111 §4). `max-stale` is ignored. */
 export function reuseOf(
-  { stored, validity }: { readonly stored: Aged; readonly validity: Validity },
+  { stored, validity }: { readonly stored: Aged; readonly validity: StoredValidity },
   { directives }: Pick<EdgeRequest, 'directives'>,
   now: number,
 ): Reuse {
-  if (validity === 'stale' || isFromFuture(stored, now)) return 'revalidate';
+  if (validity !== 'valid' || isFromFuture(stored, now)) return 'revalidate';
   const age = Math.max(0, now - stored.bornAt);
   const staleness = age - stored.lifetimeMs;
   if (!directives.empty) {

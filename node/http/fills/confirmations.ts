@@ -58,7 +58,9 @@ export class Confirmations {
   async resolve(exchange: Exchange, stale: Selected): Promise<Found> {
     const { stored } = stale;
     const { key, key16, variant } = stored.replica;
-    const isFresh = reuseOf(stale, exchange.request, this.#context.deps.demand.now()) === 'fresh';
+    const { index, demand } = this.#context.deps;
+    const confirmed = { stored, validity: index.validity(stored.replica) };
+    const isFresh = reuseOf(confirmed, exchange.request, demand.now()) === 'fresh';
     const { clientHeaders } = exchange.request;
     const outgoing =
       isFresh &&

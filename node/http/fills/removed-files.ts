@@ -136,8 +136,12 @@ export class RemovedFiles {
     const { index, demand } = this.#context.deps;
     const { replica, headers } = stored;
     // Without a lifetime, the origin wants to authorize each request.
-    if (stored.lifetimeMs === 0 || stored.isUnconfirmed || !isFile(resolved, stored)) return false;
-    if (!index.isTrusted(replica) || index.isSetAside(replica) || index.validity(replica) === 'gone')
+    if (stored.lifetimeMs === 0 || !isFile(resolved, stored)) return false;
+    if (
+      !index.isTrusted(replica) ||
+      index.isSetAside(replica) ||
+      !['valid', 'stale'].includes(stored.validity(index))
+    )
       return false;
     const now = demand.now();
     const date = firstOf(headers, REMOVED_FIELD);

@@ -42,7 +42,5 @@ export class Revalidations {
  * Whether a 304 could confirm a response. After a rollback, it would leave a file marked as removed. And another origin may
  * have an older date, or the same ETag, for other content.
  */
-export const isRevalidable = (
-  { deps }: EdgeContext,
-  { isUnconfirmed, headers, replica }: StoredResponse,
-): boolean => !isUnconfirmed && !isRemoved(headers) && !deps.index.isSetAside(replica);
+export const isRevalidable = ({ deps: { index } }: EdgeContext, stored: StoredResponse): boolean =>
+  stored.validity(index) !== 'unconfirmed' && !isRemoved(stored.headers) && !index.isSetAside(stored.replica);

@@ -129,7 +129,7 @@ export class Upstream {
         void found.stored.then((replica) => this.#auditor.sample(request, replica));
       // The client's request must go to the origin anyway, so it also serves as the audit.
       else isAudit = cluster?.audits?.selects(found.replica.site, stored.lifetimeMs) ?? false;
-      if (stored.fresh(demand.now()) && !stored.isUnconfirmed)
+      if (stored.fresh(demand.now()) && stored.validity(index) !== 'unconfirmed')
         return { ...found, kind: 'stored', how: 'peer' };
       // A stale replica must be stored before it can be revalidated.
       const replica = await found.stored;
@@ -204,7 +204,9 @@ export class Upstream {
         const stored = this.#context.stored(found.replica, request.resolved.site);
         const isUsable =
           sliceOf(request.resolved.key) ||
-          (stored.fresh(demand.now()) && !stored.isUnconfirmed && stored.selectedBy(request.lines));
+          (stored.fresh(demand.now()) &&
+            stored.validity(index) !== 'unconfirmed' &&
+            stored.selectedBy(request.lines));
         if (!isUsable) return found.stored.then(() => undefined);
         void found.stored.then((replica) => this.#auditor.sample(request, replica));
         return { ...found, kind: 'stored', how: 'peer' };

@@ -172,7 +172,7 @@ export class Outcomes {
     const { index } = this.#context.deps;
     const { request } = miss.exchange;
     const { replica } = stored;
-    const validity = index.validity(replica);
+    const validity = stored.validity(index);
     const isSelected = stored.selectedBy(request.lines);
     const stale = isSelected && validity !== 'gone' ? { stored, validity } : undefined;
     const retry = { reason: 'unusable-replica', stale } as const;
@@ -187,7 +187,7 @@ export class Outcomes {
     }
     // While purges may be missing, even a replica that the origin has just confirmed counts as stale.
     const isConfirmed = validity === 'valid' || (how !== 'peer' && index.isTrusted(replica));
-    if (!isConfirmed || (how === 'peer' && (!stored.fresh(now) || stored.isUnconfirmed))) return retry;
+    if (!isConfirmed || (how === 'peer' && !stored.fresh(now))) return retry;
     // A response without a lifetime may be personal, so a 304 holds only for the request that has got it. A client that
     // demands a revalidation has not got one from a peer.
     const needsOwn =

@@ -174,7 +174,7 @@ export class Dependencies {
     const replicas = await deps.index.load(key16);
     if (replicas.length === 0) return this.#order(resolved, [key], [...fields, ...accept]);
     const held = this.#lookup.select(resolved, outgoing.lines, replicas);
-    if (held?.validity === 'valid' && held.stored.fresh(deps.demand.now()))
+    if (held && deps.index.validity(held.stored.replica) === 'valid' && held.stored.fresh(deps.demand.now()))
       return this.fetched(resolved, held.stored.replica);
     // The replicator skips a stored resource, even if it has expired or is in the other format.
     if (!prefetchesFromOrigin(site) || this.#fills.cacheability.isFutile(resolved)) return;

@@ -1,18 +1,15 @@
 import { codeOf } from '../../../protocol/core/errors.ts';
-import type { ResourceKey } from '../../../protocol/core/ids.ts';
-import { key16Of } from '../../../protocol/core/ids.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import type { Exchange } from '../admission/exchange.ts';
-import type { Resolved } from '../admission/request.ts';
-import { isPrivate } from '../admission/request.ts';
+import { isPrivate, type Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Lookup, reuseOf } from '../cache/lookup.ts';
 import { ageOf } from '../cache/stored-response.ts';
 import { sendInterim } from '../delivery/delivery.ts';
 import type { OpenExchange } from '../exchanges.ts';
 import { resolvedKey, sharedRequest } from '../fills/requests.ts';
-import type { Format } from '../formats/formats.ts';
-import { formatOf } from '../formats/formats.ts';
+import { type Format, formatOf } from '../formats/formats.ts';
 import { Directives } from '../semantics/directives.ts';
 import { type Fields, linesOf, withChanges } from '../semantics/fields.ts';
 import { explicitLifetime, type Heuristic, heuristicLifetime } from '../semantics/freshness.ts';
@@ -115,13 +112,8 @@ export class EarlyHints {
     if (isPrivate(resolved) || resolved.signed || isNeverCached(resolved.site, resolved.key)) return [];
     const held = this.#lookup.select(resolved, lines, await index.load(resolved.key16));
     if (!held || reuseOf(held, { directives: Directives.NONE }, demand.now()) === 'revalidate') return [];
-    const { replica, isReusable, isUnconfirmed } = held.stored;
-    if (
-      replica.status !== 200 ||
-      !isReusable ||
-      isUnconfirmed ||
-      formatOf(resolved.path, replica.headers) !== format
-    )
+    const { replica, isReusable } = held.stored;
+    if (replica.status !== 200 || !isReusable || formatOf(resolved.path, replica.headers) !== format)
       return [];
     return (await this.#reader.read(resolved, this.#context.contentOf(replica)))?.blockers ?? [];
   }

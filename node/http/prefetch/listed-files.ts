@@ -114,10 +114,12 @@ export class ListedFiles {
     );
   }
 
-  /** Returns the stored response, which is only the head if the file is sliced. */
+  /** Returns the stored response, which is only the head if the file is sliced. Its first client confirms it. */
   async find(file: FileOfSite): Promise<Selected | undefined> {
     const { resolved, lines } = this.#requestFor(file);
-    return this.#lookup.select(resolved, lines, await this.#context.deps.index.load(resolved.key16));
+    const { index } = this.#context.deps;
+    const stored = this.#lookup.select(resolved, lines, await index.load(resolved.key16))?.stored;
+    return stored && { stored, validity: index.validity(stored.replica) };
   }
 
   /** Returns a slice that is stored and trusted. */

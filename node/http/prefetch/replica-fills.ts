@@ -81,8 +81,9 @@ export class ReplicaFills {
     const fields = this.#selecting(name.key, isHttps, ofClients, usual ?? [], options);
     const outgoing = backgroundRequest(via, site, name, fields, { isNamed: isAnnounced });
     const held = lookup.select(outgoing.resolved, outgoing.lines, replicas);
-    // A client or a child may have fetched the response since the caller has looked for it.
-    const isFresh = held?.validity === 'valid' && held.stored.fresh(deps.demand.now());
+    // A client or a child may have fetched the response since the caller has looked for it. Only clients confirm one.
+    const isFresh =
+      held && deps.index.validity(held.stored.replica) === 'valid' && held.stored.fresh(deps.demand.now());
     // After a soft purge, revalidation avoids downloading the body again.
     const request = fillFor(purpose, outgoing, {
       ...details,

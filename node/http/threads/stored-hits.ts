@@ -18,7 +18,7 @@ import type { EntryPlace } from '../../storage/segments/table.ts';
 import type { StoreView } from '../../storage/store-view.ts';
 import type { Admitted } from '../admission/exchange.ts';
 import type { HitContext } from '../cache/context.ts';
-import { reuseOf } from '../cache/lookup.ts';
+import { reuseOf, type Selected } from '../cache/lookup.ts';
 import { type BodySource, bodyInMemory, type Reply } from '../cache/reply.ts';
 import { hitOn } from '../cache/source.ts';
 import { ageOf, type StoredResponse } from '../cache/stored-response.ts';
@@ -76,9 +76,10 @@ export class StoredHits {
     const { request, resolved } = admitted;
     const copied = this.#lookup.select(resolved, request.lines);
     const read = copied ? [] : await this.#read(resolved.site, resolved.key16);
-    const stored = (copied ?? this.#lookup.select(resolved, request.lines, read))?.stored;
+    const selected = copied ?? this.#lookup.select(resolved, request.lines, read);
     const now = this.#deps.context.deps.demand.now();
-    if (!stored || !isPlainHit(admitted, stored, now)) return undefined;
+    if (!selected || !isPlainHit(admitted, selected, now)) return undefined;
+    const { stored } = selected;
     const { replica, file, fields, status } = stored;
     if (!copied && !(await this.#keep(replica as Read))) return undefined;
     const body = file ? await this.#bodyOfFile(admitted, stored, file) : this.#bodyOf(replica);
@@ -206,16 +207,12 @@ export class StoredHits {
 }
 
 /** Whether the main thread would do nothing but send the response. A range past the end may find that the file has grown. */
-function isPlainHit({ request }: Admitted, stored: StoredResponse, now: number): boolean {
+function isPlainHit({ request }: Admitted, selected: Selected, now: number): boolean {
   const { range } = request;
-  const { size } = stored.file ?? stored.replica;
+  const { size } = selected.stored.file ?? selected.stored.replica;
   if (range !== undefined && (range.split(',').length > RANGES_MAX || reachesPast(range, size, false)))
     return false;
-  return (
-    stored.fresh(now) &&
-    !stored.isUnconfirmed &&
-    reuseOf({ stored, validity: 'valid' }, request, now) === 'fresh'
-  );
+  return reuseOf(selected, request, now) === 'fresh';
 }
 
 function* slicesOf(
