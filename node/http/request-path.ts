@@ -113,7 +113,7 @@ async function read(parts: Parts, exchange: OpenExchange): Promise<Reply> {
   const found = await lookUp(parts, exchange);
 
   // 5. Fetch: now, in the background, or if the stored body turns out to be lost.
-  if (!found.reply || (found.stale && !(await misses.revalidates(exchange, found.stale))))
+  if (!found.reply || (found.stale && !(await misses.renewals.start(exchange, found.stale))))
     return misses.fetch(exchange, found);
   const hit = orElse(found.reply, () => misses.fetch(exchange, { why: found.why }));
   return checks.sampled(exchange, hit, exchange.startedAt);

@@ -1,11 +1,12 @@
+import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import type { Discarded } from '../../../protocol/replication/parent-messages.ts';
 import type { Exchange } from '../admission/exchange.ts';
+import type { EdgeContext } from '../cache/context.ts';
 import type { Selected } from '../cache/lookup.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { Forwarded, Source } from '../cache/source.ts';
 import type { Fill } from '../fills/fill.ts';
 import type { Lock } from '../fills/lock.ts';
-import type { PersonalWait } from './personal-wait.ts';
 
 /** Holds the requests that wait for the end of a body. The first fill that has a whole one releases it. */
 export type BodyLock = Lock<Fill | 'broken'>;
@@ -16,7 +17,8 @@ export interface Miss {
   readonly why: Forwarded;
   /** The stored response to revalidate. */
   readonly stale: Selected | undefined;
-  readonly personalWait: PersonalWait;
+  /** Joins a lock for a personal request, whose waits at all locks together take one interval at most. */
+  personalWait<Result>(lock: Lock<Result>): Promise<Result | undefined>;
   /** Whether the request has already waited for the miss rate of its network. */
   readonly isDelayed?: boolean;
   /** Whether the head of the file is fresh, and only slices are missing. That head is then no reply. */
@@ -36,6 +38,20 @@ export interface Miss {
   /** Set once the response to the request without cookies has been discarded. */
   readonly discarded?: Discarded | undefined;
   readonly marker?: Source['marker'];
+}
+
+export function missOf(
+  { deps: { clock }, options }: EdgeContext,
+  exchange: Exchange,
+  first: Omit<Miss, 'exchange' | 'personalWait'>,
+): Miss {
+  let until: number | undefined;
+  const personalWait: Miss['personalWait'] = (lock) => {
+    until ??= clock.monotonic() + options.collapseTimeoutMs;
+    const joined = lock.join({ isCacheable: false, signal: exchange.permit.signal });
+    return atMost(clock, Math.max(0, until - clock.monotonic()), joined);
+  };
+  return { exchange, personalWait, ...first };
 }
 
 /** Why an attempt has ended without a reply. */
