@@ -8,6 +8,8 @@ const WINDOW = { least: 256 * 1024, most: 8 * 1024 * 1024 };
 const GROWTH = 16;
 /** Size up to which unread pieces are joined, bytes. Tiny frames would otherwise take a hundred times their size. */
 const JOINED_BYTES = 2 * 1024;
+/** In an HTTP thread, a read can cost a round trip to the main thread. */
+const PIECES_PER_READ = 16;
 
 /** The body of a request. Its flow-control window opens only as the body is read. */
 export class RequestBody extends Readable {
@@ -48,7 +50,8 @@ export class RequestBody extends Readable {
   }
 
   override _read(): void {
-    const piece = this.#pieces.shift();
+    const pieces = this.#pieces.splice(0, PIECES_PER_READ);
+    const piece = pieces.length > 1 ? Buffer.concat(pieces) : pieces[0];
     this.#isWanted = !piece;
     this.#readBytes += piece?.length ?? 0;
     if (piece) this.push(piece);
