@@ -2,6 +2,8 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 
 /** Share of the budget up to which bodies without a length that arrive together may evict other files. */
 const UNSIZED_SHARE = 1 / 4;
+/** Share of the budget that larger ones leave free. The evictor starts before the disk is full, and cannot evict them. */
+const MARGIN_SHARE = 1 / 16;
 
 /** A part of the store that keeps files on a disk. */
 export interface SpaceUser {
@@ -87,7 +89,7 @@ export class DiskSpace {
    */
   beginUnsized(): UnsizedBody {
     const all = this.#unsized;
-    const most = all.finished + Math.max(this.left, UNSIZED_SHARE * this.budget);
+    const most = all.finished + Math.max(this.left - MARGIN_SHARE * this.budget, UNSIZED_SHARE * this.budget);
     let own = 0;
     return {
       add(bytes) {

@@ -17,6 +17,24 @@ function fullDisk(evictable: number): DiskSpace {
 }
 
 describe('DiskSpace', () => {
+  it('gives overlapping bodies without a length one quarter, whatever ends or is freed meanwhile', async () => {
+    const space = fullDisk(100);
+    const [first, second] = [space.beginUnsized(), space.beginUnsized()];
+    first.add(20);
+    first.end(true);
+    await space.free(10);
+    second.add(5);
+    expect(() => second.add(1)).toThrow('does not fit');
+    second.end(false);
+    expect(() => space.beginUnsized().add(25)).not.toThrow();
+  });
+
+  it('lets such bodies fill free space, but not so far that the evictor starts', () => {
+    const body = new DiskSpace(100).beginUnsized();
+    body.add(90);
+    expect(() => body.add(9)).toThrow('does not fit');
+  });
+
   it('evicts for as long as it takes, and lets no later writer take what is freed for another', async () => {
     const space = fullDisk(100);
     const served: number[] = [];
