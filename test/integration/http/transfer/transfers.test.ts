@@ -95,12 +95,14 @@ describe('HttpsTransfers', () => {
       introduce(third, client);
       const assembler = await client.blobs.resume(manifest, { encrypted });
       const own = await third.blobs.resume(manifest);
+      const token = client.transfers.permit(third.pop, manifest.hash);
+      // This also starts the thread and connects it, which may take longer than an idle file stays open.
+      await expect(third.transfers.fetch(client.pop, token, own.request(2))).rejects.toThrow();
       await client.transfers.fetch(
         server.pop,
         server.transfers.permit(client.pop, manifest.hash),
         assembler.request(1),
       );
-      const token = client.transfers.permit(third.pop, manifest.hash);
       await third.transfers.fetch(client.pop, token, own.request(1));
       await expect(third.transfers.fetch(client.pop, token, own.request(2))).rejects.toMatchObject({
         code: 'CONTENT_MISSING',
