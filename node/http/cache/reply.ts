@@ -125,5 +125,15 @@ export function withCookiesOf(reply: Reply, earlier: Fields): Reply {
   const cookies = earlier.filter(
     ([name, value]) => name === 'set-cookie' && !newer.includes(nameInSetCookie(value)),
   );
-  return cookies.length > 0 ? { ...reply, personal: [...cookies, ...personal], isPrivate: true } : reply;
+  if (cookies.length === 0) return reply;
+  const fallback = async (error?: unknown) => {
+    const other = await reply.fallback?.(error);
+    return other && withCookiesOf(other, earlier);
+  };
+  return {
+    ...reply,
+    ...(reply.fallback && { fallback }),
+    personal: [...cookies, ...personal],
+    isPrivate: true,
+  };
 }

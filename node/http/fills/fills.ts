@@ -41,7 +41,7 @@ import { PURPOSES } from './purposes.ts';
 import { mayReadAlong } from './reading-along.ts';
 import { RemovedFiles } from './removed-files.ts';
 import { Revalidations } from './revalidations.ts';
-import { carriesSession } from './sessions.ts';
+import { carriesSession, renewsSession } from './sessions.ts';
 import { headFields, Slicer } from './slices/slicer.ts';
 import { validated } from './stripped-responses.ts';
 import { type Obtained, Upstream } from './upstream.ts';
@@ -400,7 +400,7 @@ export class Fills {
     const { key16 } = resolved;
     const { cacheability } = this;
     const isSlice = sliceOf(resolved.key) !== undefined;
-    if (this.#servesStale(request, status)) {
+    if (this.#servesStale(request, status) && !renewsSession(request, response.headers)) {
       response.body.destroy();
       const error = new PresageError('ORIGIN_UNREACHABLE', `the origin responded with status ${status}`, {
         status,

@@ -24,7 +24,8 @@ export function carriesSession(
 }
 
 /** Whether the client must get the cookies of a response. A request that has lost some may have begun a guest's session. */
-export function renewsSession(sent: PersonalRequest, response: Fields): boolean {
+export function renewsSession(sent: SharedRequest | PersonalRequest, response: Fields): boolean {
+  if (sent.lane !== 'personal' && !carriesSession(sent)) return false;
   const names = linesOf(response, 'set-cookie').map(nameInSetCookie);
   const isKept = (name: string) => cookieNamesIn(firstOf(sent.headers, 'cookie') ?? '').includes(name);
   return names.length > 0 && (!sent.stripped || names.every(isKept));

@@ -149,7 +149,7 @@ export class Upstream {
     if (!suspect) {
       const origin = this.#askOrigin(fill, sent, request.stored);
       const reserve = fill.reserve ?? this.#newerAtPeers(fill, request);
-      const obtained = reserve ? this.#hedged(origin, request, reserve) : origin;
+      const obtained = reserve && !carriesSession(request) ? this.#hedged(origin, request, reserve) : origin;
       return sent === request ? obtained : { ...(await obtained), sent };
     }
     // Only the origin itself can settle a doubt.
@@ -195,7 +195,7 @@ export class Upstream {
     const { index, demand, clock } = this.#context.deps;
     return hedged<Obtained>(clock, {
       origin,
-      afterMs: carriesSession(request) ? undefined : afterMs,
+      afterMs,
       isFailure: (obtained) => obtained.kind !== 'stored' && isFailure(obtained.fetched.response.status),
       discard: (obtained) => obtained.kind !== 'stored' && obtained.fetched.response.body.destroy(),
       reserve: async (signal) => {

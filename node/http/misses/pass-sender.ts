@@ -144,6 +144,7 @@ export class PassSender {
     const { response } = received;
     let fetched = received;
     fills.pauses.observe(resolved, sent.lines, response);
+    // A second request would carry the session that has just ended.
     const isRenewing = renewsSession(sent, response.headers);
     const other = isFailure(response.status)
       ? outcomes.staleAfter(miss, response.status)
@@ -156,15 +157,21 @@ export class PassSender {
     if (own && response.status === 304) {
       response.body.destroy();
       const freshened = await freshen(this.#context, resolved, own, fetched);
-      if (freshened?.kind !== 'personal') return this.#confirmed(pass, own, freshened);
-      fetched = withStoredBody(this.#context, own.replica, fetched, freshened.headers);
+      if (freshened?.kind === 'stored' || (freshened?.kind !== 'personal' && !isRenewing))
+        return this.#confirmed(pass, own, freshened);
+      const cookies = response.headers.filter(([name]) => name === 'set-cookie');
+      fetched = withStoredBody(
+        this.#context,
+        own.replica,
+        fetched,
+        freshened?.headers ?? [...own.fields, ...cookies],
+      );
       fetched.response.body.once(
         'close',
         () => void this.#context.deps.index.drop(resolved.key16, own.replica.variant),
       );
     }
     if (sent.stripped) {
-      // A second request would carry the session that has just ended.
       if (isRenewing && !resolved.effectiveRules.settings.ignore?.includes('set-cookie'))
         return passedReply(this.#context, miss.exchange, fetched.response, {
           why: miss.why,

@@ -117,6 +117,19 @@ describe.each([0, 1])('With %i threads', (threads) => {
     expect(await get('/a', ANN)).toMatchObject({ status: 200, headers: { 'set-cookie': 'session=next' } });
   });
 
+  it('a session is not sent again after a 304 with another ETag has replaced it', async () => {
+    await store({ ...own, fields: { vary: 'cookie', etag: '"1-gzip"' } });
+    origin.handler = sends(304, { etag: '"1"', 'set-cookie': 'session=next' });
+    expect(await get('/a', ANN)).toMatchObject({ status: 200, headers: { 'set-cookie': 'session=next' } });
+    expect(origin.seen).toHaveLength(2);
+  });
+
+  it('an authorized client gets the session that comes with an error', async () => {
+    await store({ rule: { authorize: 'origin', ...RULED }, headers: ANN });
+    origin.handler = sends(503, { 'set-cookie': 'session=next' });
+    expect((await get('/a', ANN)).headers['set-cookie']).toBe('session=next');
+  });
+
   it.each([
     [{ cookie: '_ga=1' }, RULED],
     [ANN, { stripCookies: true }],
