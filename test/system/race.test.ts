@@ -25,14 +25,19 @@ function request(at: number, pop: number, path: string, size: number): Request {
 /** Each PoP measures its way to the origin, and its connection then stays idle for more than five seconds. */
 const WARM_UP = [
   ...[0, 2_000, 4_000].flatMap((at) => ALL_POPS.map((pop) => request(at, pop, `/${at}-${pop}`, 20_000))),
-  ...SIZES.map((size) => request(1_000, HOLDER, `/held-${size}`, size)),
+  // No similar URL is known yet, so no parent gets a copy.
+  ...SIZES.map((size) => request(0, HOLDER, `/held-${size}`, size)),
 ];
 /** On a busy machine, reading the counters at the end of the warm-up takes seconds. */
 const START_MS = WARM_UP_MS + 5_000;
 const NEW = ALL_POPS.map((pop) => request(START_MS, pop, `/new-${pop}`, 8_000));
 const HELD_NEARBY = SIZES.map((size, n) => request(START_MS + 1_000, 2 + n, `/held-${size}`, size));
 const HELD_FAR_AWAY = [request(START_MS + 2_000, BESIDE_ORIGIN, '/held-8000', 8_000)];
-const COUNTED = [...NEW, ...HELD_NEARBY, ...HELD_FAR_AWAY];
+const FILM = '/films/new.mp4';
+const VIRAL = ALL_POPS.filter((pop) => pop !== BESIDE_ORIGIN).map((pop) =>
+  request(START_MS + 4_000, pop, FILM, 30_000),
+);
+const COUNTED = [...NEW, ...HELD_NEARBY, ...HELD_FAR_AWAY, ...VIRAL];
 
 const namesOf = (requests: readonly Request[]) => requests.map(({ path, pop }) => `${path} by ${pop}`).sort();
 
@@ -56,8 +61,7 @@ describe.runIf(canRace())('Misses across real distances', () => {
       budget: 64 << 20,
       epochS: quietEpochS(),
       contenders: ['nginx', 'presage'],
-      // Parents are the subject of `sim/distance`.
-      site: 'prefetch = false\nshield = "off"',
+      site: 'prefetch = false',
     });
     presage = lanes.presage!;
     nginx = lanes.nginx!;
@@ -73,10 +77,10 @@ describe.runIf(canRace())('Misses across real distances', () => {
     expect(nginx.traffic.origin.exchanges).toBe(COUNTED.length);
   });
 
-  it("go to the origin once, from the client's own PoP, unless a holder is nearer", () => {
+  it("of small files go to the origin once, from the client's own PoP, unless a holder is nearer", () => {
     const direct = [...NEW, ...HELD_FAR_AWAY];
-    expect(fetchesOf(presage)).toEqual(namesOf(direct));
-    expect(presage.traffic.origin.exchanges).toBe(direct.length);
+    expect(fetchesOf(presage).filter((name) => !name.startsWith(FILM))).toEqual(namesOf(direct));
+    expect(presage.traffic.origin.exchanges).toBe(direct.length + 1);
   });
 
   it('take one call to a near holder, whatever their size', () => {
@@ -84,8 +88,9 @@ describe.runIf(canRace())('Misses across real distances', () => {
     expect(presage.traffic.transfer.exchanges).toBe(0);
   });
 
-  it('ask a home PoP at most once, and only about a file that no PoP has', () => {
-    expect(presage.calls.claim ?? 0).toBeLessThanOrEqual(NEW.length);
+  it('collapse at a near parent only for a new file that may be large', () => {
+    expect(presage.fetches.filter(({ path }) => path === FILM)).toHaveLength(1);
+    expect(presage.calls.shield).toBe(VIRAL.length - 1);
   });
 
   it('find their connections open', () => {

@@ -55,8 +55,7 @@ describe.runIf(installed('ffmpeg', 'nginx', 'chromium', 'mediamtx'))('A live str
         <script>document.cookie = '_ga=1'; const failures = [], source = '${source}'; ${script}</script>`,
     });
     const port = await startNginx(stage, `root ${root}; ${directives}`);
-    // By default, a PoP goes around a parent that seems slow, as it does on a busy machine.
-    const toml = 'preset = "hls"\nshield = "home"\nrules = [{ path = ["*.m3u8"], stripCookies = true }]';
+    const toml = 'preset = "hls"\nrules = [{ path = ["*.m3u8"], stripCookies = true }]';
     const site = await Site.start(stage, { port, pops: POPS.length, toml, roundTripMs: 40 });
     await until(
       'the stream has begun',
