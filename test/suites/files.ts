@@ -34,7 +34,6 @@ export const RELEASE_ONLY = [
     'cluster/theseus',
     'fronts/ats',
     'fronts/lease',
-    'fronts/log',
     'fronts/varnish',
     'growth',
     'migrations/kill',
@@ -42,8 +41,6 @@ export const RELEASE_ONLY = [
     'real/mistakes',
     'real/npm',
     'real/odd-repositories',
-    'real/static',
-    'real/wordpress-preset',
     'top',
   ]),
 ];

@@ -118,7 +118,7 @@ describe('Daemon', () => {
   });
 
   it('serves stale responses while the origin is down', async () => {
-    const { origin, start } = await world();
+    const { origin, start } = await world(['--http-stale-if-error', '1h']);
     origin.maxAge = 1;
     const daemon = await start();
     expect(await serves(daemon, '/stale')).toBe(true);

@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { gunzipSync } from 'node:zlib';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { installed } from '../../support/programs.ts';
 import { openChromium, Reader } from './programs/browsers.ts';
@@ -89,8 +90,11 @@ describe.runIf(installed(...WORDPRESS_PROGRAMS, 'chromium'))('The preset wordpre
     // The purge has made a PoP check the feed.
     await untilCopied(site.cluster.pops, [`http://${HOST}/announced/`]);
     for (const at of POPS) {
-      const { headers, text } = await (await guest(at)).get('/announced/');
-      expect([headers['cache-status'], text]).toEqual([
+      // The copy is the variant that browsers get.
+      const { headers, body } = await (await guest(at)).send('GET', '/announced/', {
+        'accept-encoding': 'gzip',
+      });
+      expect([headers['cache-status'], String(gunzipSync(body))]).toEqual([
         expect.stringContaining('; hit'),
         expect.stringContaining('Text of announced'),
       ]);

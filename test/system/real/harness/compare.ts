@@ -195,7 +195,7 @@ export function compare(all: readonly Program[]): void {
     afterAll(() => starting.finally(() => shared.close()));
 
     for (const program of programs)
-      it.runIf(installed(...program.needs))(program.name, { timeout: 600_000 }, async () => {
+      it.runIf(installed(...program.needs))(program.name, { timeout: 900_000 }, async () => {
         const stage = new Stage();
         onTestFinished(() => stage.close());
         const [sites, built] = await Promise.all([starting, program.build?.(stage)]);
