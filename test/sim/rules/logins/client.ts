@@ -66,9 +66,12 @@ export class Client {
   }
 
   remember({ method }: Request, received: Received): void {
-    const [, name, value] = /^(\w+)=([^;]*)/.exec(received.headers['set-cookie'] ?? '') ?? [];
-    if (name && value) this.#jar.set(name, value);
-    else if (name) this.#jar.delete(name);
+    for (const [, name = '', value] of (received.headers['set-cookie'] ?? '').matchAll(
+      /(?:^|, ?)(\w+)=([^;,]*)/g,
+    )) {
+      if (value) this.#jar.set(name, value);
+      else this.#jar.delete(name);
+    }
     if (method === 'GET' && received.status < 300 && received.stamps.length > 0) this.copy = received;
   }
 

@@ -99,6 +99,7 @@ function isNeverRenewed({ received, recording, arrivals, others, visit, request,
       (late) =>
         isLate(late) &&
         !late.fault &&
+        late.request.method === 'GET' &&
         ids.includes(late.request.headers[EXCHANGE_ID] ?? '') &&
         mayServe(late, request) &&
         answeredAt(late) + SLACK_MS < startedAt,

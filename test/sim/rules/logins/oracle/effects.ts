@@ -15,7 +15,8 @@ export const effect = (one: Case): string | undefined =>
 function lostSession({ caused, received, page }: Case): string | undefined {
   const changes = caused.filter(changesSession);
   if (changes.length === 0) return undefined;
-  return changes.some(({ headers }) => headers['set-cookie'] === received?.headers['set-cookie'])
+  const lines = received?.headers['set-cookie']?.split(/, ?/) ?? [];
+  return changes.some(({ headers }) => lines.includes(headers['set-cookie'] ?? ''))
     ? undefined
     : `effect: a client does not get its new session${page.rule.authorize ? ' under authorize' : ''}`;
 }
