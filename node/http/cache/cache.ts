@@ -1,4 +1,3 @@
-import type { Replica } from '../../../protocol/core/replica.ts';
 import type { ResolvedRequest } from '../admission/request.ts';
 import { rangesToSend } from '../semantics/requested-ranges.ts';
 import type { EdgeContext } from './context.ts';
@@ -28,30 +27,18 @@ export class Cache {
   }
 
   async lookUp(requested: ResolvedRequest): Promise<Found> {
-    const { deps } = this.#context;
-    const { resolved } = requested;
-    const replicas = await deps.index.load(resolved.key16, true);
-    return this.#find(requested, replicas);
-  }
-
-  #find(requested: ResolvedRequest, replicas: readonly Replica[]): Found {
+    const { index, demand } = this.#context.deps;
     const { request, resolved } = requested;
-    const now = this.#context.deps.demand.now();
+    const replicas = await index.load(resolved.key16, true);
+    const now = demand.now();
     const why = replicas.length > 0 ? 'vary-miss' : 'uri-miss';
     const selected = this.#lookup.select(resolved, request.lines, replicas);
     if (!selected) return { why, reply: this.partialReply(requested, { kind: 'hit' }) };
     const { stored } = selected;
     const reuse = reuseOf(selected, request, now);
     if (reuse === 'revalidate') return { why: stored.fresh(now) ? 'request' : 'stale', stale: selected };
-    return {
-      why,
-      reply: this.storedReply(
-        stored,
-        stored.fresh(now) ? { kind: 'hit' } : { kind: 'stale', detail: 'stale' },
-        now,
-      ),
-      stale: reuse === 'while-revalidating' ? selected : undefined,
-    };
+    if (reuse === 'fresh') return { why, reply: this.storedReply(stored, { kind: 'hit' }, now) };
+    return { why, reply: this.storedReply(stored, { kind: 'stale', detail: 'stale' }, now), stale: selected };
   }
 
   /** Returns the reply with a stored response, and counts that as used. A replica that cannot be sent is dropped. */

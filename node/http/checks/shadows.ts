@@ -27,7 +27,7 @@ import { type RequestLines, variantOf } from '../semantics/vary.ts';
 
 /** Maximum wait for the shadow of another PoP, real ms. */
 const PULL_MS = 5_000;
-/** Headers about the real body or its client, and the one that would let other keys select the shadow. */
+/** Headers about the real body or its client, and the one by which older releases would let other keys select the shadow. */
 const LEFT_OUT = ['etag', 'content-range', 'repr-digest', 'set-cookie', 'no-vary-search'];
 
 const part = v.optional(v.string());

@@ -30,9 +30,7 @@ export function formOf(requested: ResolvedRequest, response: StoredResponse | Re
 
 /** Returns the names in Vary, if the response can get smaller and is for all clients that match them. */
 function sharedNamesOf(stored: StoredResponse): readonly string[] | undefined {
-  // Origins that compress each response use a fast level, which leaves about a third more than Brotli.
-  const canShrink = stored.isCompressible || (stored.coding === 'gzip' && stored.isTransformable);
-  return canShrink && !stored.isParticular && !stored.setsCookie ? stored.names : undefined;
+  return stored.canShrink && !stored.isParticular && !stored.setsCookie ? stored.names : undefined;
 }
 
 /** Like `sharedNamesOf`, for a reply that may not be stored yet. */

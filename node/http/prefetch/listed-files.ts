@@ -41,7 +41,6 @@ const OF_BROWSERS =
 /** The types for which browsers send an Accept of their own. */
 const NEGOTIATED_TYPES = /^(?:text\/(?:html|css)|image\/)/i;
 
-/** A file of a list, with its site. */
 /** The SHA-256 of a file, and its hash by the algorithm of the list. */
 export interface Hashes {
   readonly sha256: string;

@@ -52,9 +52,9 @@ export function codedFields(fields: Fields, form: Form): Fields {
     : [...fields, ['vary', 'Accept-Encoding']];
   if (form === codingOf(fields)) return varied;
   const kept = varied
-    .filter(([name]) => !OF_BYTES.has(name) && !DIGEST.test(name))
+    .filter(([name]) => !OF_BYTES.has(name))
     .map(
       ([name, value]) => [name, name === 'etag' && !value.startsWith('W/') ? `W/${value}` : value] as const,
     );
-  return form === 'identity' ? kept : [...kept, ['content-encoding', form]];
+  return [...kept, ['content-encoding', form]];
 }
