@@ -9,7 +9,7 @@ import { type BodySource, readThrough } from '../cache/reply.ts';
 import { type Body, decompressed } from '../formats/text.ts';
 import type { CachePolicy } from '../semantics/cache-policy.ts';
 import { codingOf } from '../semantics/fields.ts';
-import type { ResponseHead } from '../semantics/variants.ts';
+import { asWhole, type ResponseHead } from '../semantics/variants.ts';
 
 /** Maximum size of a body that is held in memory for a comparison, before and after decoding, bytes. */
 export const BODY_BYTES_MAX = 1024 * 1024;
@@ -84,12 +84,6 @@ async function decoded(
     return undefined;
   }
 }
-
-/** Returns the head as that of the whole response. */
-export const asWhole = ({ status, headers }: ResponseHead): ResponseHead => ({
-  status: status === 206 || status === 304 ? 200 : status,
-  headers,
-});
 
 /** Whether the origin refuses a client. */
 export const isRefusal = (status: number): boolean => status === 401 || status === 403;

@@ -11,9 +11,15 @@ import { carriesSession } from '../fills/sessions.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { whyNotStored } from '../semantics/cache-policy.ts';
 import { endToEnd } from '../semantics/fields.ts';
-import { hasPersonalCookies, unkeyedNames, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
+import {
+  asWhole,
+  hasPersonalCookies,
+  unkeyedNames,
+  withImpliedVary,
+  withRuledVary,
+} from '../semantics/variants.ts';
 import { fetchSample, type Recorded } from './origin-samples.ts';
-import { asWhole, HASHED_BYTES_MAX, isRefusal, sampleOf, traitsOfRequest } from './samples.ts';
+import { HASHED_BYTES_MAX, isRefusal, sampleOf, traitsOfRequest } from './samples.ts';
 import { compare, enterUncompared, explain, type ReceivedResponse, wasHit } from './shadow-comparisons.ts';
 import { comparedOf, count, type Shadowed } from './shadow-requests.ts';
 import type { Evaluated, Shadows } from './shadows.ts';

@@ -1,5 +1,4 @@
 import type { CheckLedger } from '../../../protocol/admin/checks/ledger.ts';
-import { codeOf } from '../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
@@ -7,12 +6,13 @@ import type { Action } from '../../../protocol/sites/actions.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolver } from '../admission/resolver.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import type { Reply } from '../cache/reply.ts';
+import { type Reply, withEnded } from '../cache/reply.ts';
 import { changesOf } from '../proxy/changes.ts';
 import { codingOf, type Fields } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
+import { asWhole } from '../semantics/variants.ts';
 import { SHADOW_RATE } from './picker.ts';
-import { asWhole, BODY_BYTES_MAX, Recording } from './samples.ts';
+import { BODY_BYTES_MAX, Recording } from './samples.ts';
 import { enter, type ReceivedResponse, ShadowComparisons } from './shadow-comparisons.ts';
 import { ShadowFills } from './shadow-fills.ts';
 import { asShadowed, candidateResolver, comparedOf, count, type Shadowed } from './shadow-requests.ts';
@@ -115,27 +115,20 @@ export class ShadowMode {
     const ticket = this.#shadows.ticket(resolved);
     const aged: Fields = age ? [...fields.filter(([name]) => name !== 'age'), ['age', String(age)]] : fields;
     const response = { status, headers: [...aged, ...personal], length: reply.body.size, body };
-    return {
-      ...reply,
-      body: body.tap(reply.body),
-      ended: (sent) => {
-        reply.ended?.(sent);
-        const isWhole =
-          asWhole(response).status === status &&
-          (body.hash !== undefined || (sent.isComplete && sent.status === status));
-        const delivery = {
-          source,
-          at,
-          isWhole,
-          bytes: sent.bytes,
-          waitMs: (sent.headAt ?? startedAt) - startedAt,
-        };
-        const evaluated = this.#fills.evaluate(shadowed, response, ticket);
-        this.#inTurn(resolved.key16, async () =>
-          this.#serve(shadowed, { ...(await evaluated), ...delivery }),
-        );
-      },
-    };
+    return withEnded({ ...reply, body: body.tap(reply.body) }, (sent) => {
+      const isWhole =
+        asWhole(response).status === status &&
+        (body.hash !== undefined || (sent.isComplete && sent.status === status));
+      const delivery = {
+        source,
+        at,
+        isWhole,
+        bytes: sent.bytes,
+        waitMs: (sent.headAt ?? startedAt) - startedAt,
+      };
+      const evaluated = this.#fills.evaluate(shadowed, response, ticket);
+      this.#inTurn(resolved.key16, async () => this.#serve(shadowed, { ...(await evaluated), ...delivery }));
+    });
   }
 
   async #serve(shadowed: Shadowed, received: ReceivedResponse): Promise<void> {
@@ -147,7 +140,7 @@ export class ShadowMode {
     this.#waiting += 1;
     const task: Promise<void> = Promise.resolve(this.#tasks.get(key16))
       .then(() => (this.#isClosed ? undefined : run()))
-      .catch((error: unknown) => this.#context.deps.metrics.count('errors_total', { code: codeOf(error) }))
+      .catch(this.#context.failed)
       .then(() => {
         this.#waiting -= 1;
         if (this.#tasks.get(key16) === task) this.#tasks.delete(key16);

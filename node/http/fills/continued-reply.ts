@@ -15,7 +15,7 @@ import { underRules } from '../proxy/origin-request.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { codingOf, firstOf, withoutFields } from '../semantics/fields.ts';
 import { ADDRESS_FIELD } from '../semantics/request-fields.ts';
-import { ifRangeMatches, preferredValidator } from '../semantics/validators.ts';
+import { hasStrongValidator } from '../semantics/validators.ts';
 import { sharedRequest, unchangedRequest } from './requests.ts';
 
 // The sources from which a client's reply continues (`origins/body-reader.ts`). First the request takes the path of a miss
@@ -144,16 +144,10 @@ export function continuedReply(
       },
     };
     const isStrong =
-      status === 200 &&
-      body.size !== undefined &&
-      ifRangeMatches(preferredValidator(fields) ?? '', fields, offer.receivedAt);
+      status === 200 && body.size !== undefined && hasStrongValidator(fields, offer.receivedAt);
     const isCompared = source.stored ? end - start === size : source.isCollapsed && !isStrong;
-    for await (const piece of new BodyReader(
-      offer,
-      { start, end },
-      sources,
-      isCompared ? new BodyChecksum() : undefined,
-    ).read()) {
+    const checksum = isCompared ? new BodyChecksum() : undefined;
+    for await (const piece of new BodyReader(offer, { start, end }, sources, checksum).read()) {
       hasBegun = true;
       yield piece;
     }

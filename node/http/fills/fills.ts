@@ -414,7 +414,8 @@ export class Fills {
     // A cacheable error must not replace a response that a higher limit would still let this PoP serve.
     const held = this.#heldAfter(request, status);
     if (held && !isFailure(held.status)) return uncacheable('status');
-    if (isUpToDate(response)) return { ...fetched, kind: 'uncacheable', why: 'partial' };
+    // The origin has confirmed the client's own copy. That does not show whether the response may be stored.
+    if (response.status === 304) return { ...fetched, kind: 'uncacheable', why: 'partial' };
     const wasEndless = cacheability.whyUncacheable(key16) === 'event-stream';
     cacheability.explain(key16, undefined);
     // The origin wants a credential, which no request without a client has.
@@ -487,9 +488,6 @@ export class Fills {
     });
   }
 }
-
-/** Whether the origin has confirmed the client's own copy. That does not show whether the response may be stored. */
-const isUpToDate = ({ status }: Fetched['response']): boolean => status === 304;
 
 async function fetchedAhead(fill: Fill): Promise<FetchedAhead | undefined> {
   const [outcome, replica] = await Promise.all([fill.outcome, fill.done]);

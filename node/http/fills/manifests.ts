@@ -8,6 +8,7 @@ import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
+import type { Body } from '../formats/text.ts';
 import { discard, ownResponse, startOf } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
@@ -170,11 +171,7 @@ function withBody({ headers, requestedAt, receivedAt }: OriginResponse, content:
 }
 
 /** Returns `undefined` unless the body arrives, and has the hash that `key` names. */
-async function contentOf(
-  key: string,
-  headers: Fields,
-  body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
-): Promise<Buffer | undefined> {
+async function contentOf(key: string, headers: Fields, body: Body): Promise<Buffer | undefined> {
   const content = decoded(await startOf(body, DECODED_BYTES_MAX), headers);
   return content && hasHash(content, key) ? content : undefined;
 }

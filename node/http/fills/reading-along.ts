@@ -1,7 +1,7 @@
 import type { Resolved } from '../admission/request.ts';
 import { isTransformable } from '../semantics/codings.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
-import { ifRangeMatches, preferredValidator } from '../semantics/validators.ts';
+import { hasStrongValidator } from '../semantics/validators.ts';
 import { isSegment } from './endless.ts';
 import type { Streaming } from './fill.ts';
 
@@ -13,7 +13,7 @@ export function mayReadAlong(resolved: Resolved, { file, status, headers, receiv
   if (file) return true;
   if (status !== 200) return false;
   return (
-    ifRangeMatches(preferredValidator(headers) ?? '', headers, receivedAt) ||
+    hasStrongValidator(headers, receivedAt) ||
     namedHashOf(resolved.key) !== undefined ||
     // A playlist may have a number in its name too.
     (isSegment(resolved) && !isTransformable(headers))

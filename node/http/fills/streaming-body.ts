@@ -48,8 +48,8 @@ export class StreamingBody implements Follower {
   silence: Silence;
   stallMs = Number.POSITIVE_INFINITY;
   #cancelWatch: (() => void) | undefined;
-  #waiting: (() => void)[] = [];
-  #draining: (() => void)[] = [];
+  readonly #waiting: (() => void)[] = [];
+  readonly #draining: (() => void)[] = [];
   readonly #readers = new Set<{ at: number }>();
   readonly #stored = Promise.withResolvers<BlobHash | undefined>();
 
@@ -290,15 +290,11 @@ export class StreamingBody implements Follower {
   }
 
   #wake(): void {
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const resolve of waiting) resolve();
+    for (const resolve of this.#waiting.splice(0)) resolve();
     if (this.#state !== 'open') this.#drained();
   }
 
   #drained(): void {
-    const draining = this.#draining;
-    this.#draining = [];
-    for (const resolve of draining) resolve();
+    for (const resolve of this.#draining.splice(0)) resolve();
   }
 }

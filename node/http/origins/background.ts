@@ -9,7 +9,7 @@ import { span } from '../../platform/terminal.ts';
 import type { Signal } from '../messages/cancellation.ts';
 import { retryDelayMs } from '../semantics/date.ts';
 import { firstOf } from '../semantics/fields.ts';
-import type { OriginRequest, OriginResponse } from './origin.ts';
+import type { OriginHead, OriginRequest, OriginResponse } from './origin.ts';
 
 // Refreshes, prefetches, replicas, preloads and checks know nothing of each other, but their origin sees one client. So
 // each request for which no client waits takes its turn in one queue for its origin, whose `OriginPace` says when.
@@ -51,10 +51,8 @@ interface Target {
   readonly effectiveRules: Required<Pick<OriginRequest, 'settings'>>;
 }
 
-type Head = Pick<OriginResponse, 'status' | 'headers' | 'receivedAt'>;
-
 /** Returns the time for which a response asks to wait, ms, or 0. */
-export const retryAfterMsOf = ({ headers, receivedAt }: Head): number =>
+export const retryAfterMsOf = ({ headers, receivedAt }: OriginHead): number =>
   Math.max(0, retryDelayMs(firstOf(headers, 'retry-after'), receivedAt));
 
 /** The queues of all origins. Sites with the same servers share one. */
@@ -116,7 +114,11 @@ export class OriginQueue {
   }
 
   /** Like `fetch`, for a result that contains the response. Without a head, the result leaves the pace as it is. */
-  async run<T>(turn: Turn, send: () => Promise<T>, headOf: (result: T) => Head | undefined): Promise<T> {
+  async run<T>(
+    turn: Turn,
+    send: () => Promise<T>,
+    headOf: (result: T) => OriginHead | undefined,
+  ): Promise<T> {
     turn.signal?.throwIfAborted();
     if (turn.unawaited?.aborted) this.#active += 1;
     else await this.#wait(turn);
@@ -132,7 +134,7 @@ export class OriginQueue {
   }
 
   /** Records the response to a background request, which may also have come through a parent. */
-  observe(head: Head, isBorrowed = false): void {
+  observe(head: OriginHead, isBorrowed = false): void {
     const response = [head.status, retryAfterMsOf(head), this.#clock.monotonic()] as const;
     const isOfClient = isBorrowed && head.status >= 400 && head.status < 500;
     if (isBorrowed && head.status < 500) this.#borrowedPace.responded(...response);

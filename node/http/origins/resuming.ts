@@ -6,7 +6,7 @@ import { type Fields, withoutFields } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
 import { rangeIn } from '../semantics/ranges.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
-import { ifRangeMatches, preferredValidator } from '../semantics/validators.ts';
+import { hasStrongValidator, preferredValidator } from '../semantics/validators.ts';
 import type { Routed, Send } from './attempt.ts';
 import { BodyChecksum } from './body-checksum.ts';
 import type { BodyOffer, Sources } from './body-reader.ts';
@@ -24,11 +24,7 @@ export const resuming =
     const { origins, method, body, headers, settings, signIn } = request;
     if (origins.length <= 1 || method !== 'GET' || body || signIn) return send(request);
     return send(request).then((response) => {
-      const isStrong = ifRangeMatches(
-        preferredValidator(response.headers) ?? '',
-        response.headers,
-        response.receivedAt,
-      );
+      const isStrong = hasStrongValidator(response.headers, response.receivedAt);
       // A personal response may be due to a link that works only once.
       if (response.body.whole || !rangeIn(response)?.end || !isStrong || !isPublic(response)) return response;
       return continuedResponse(response, {

@@ -1,6 +1,5 @@
 import { prefetchesFromOrigin, type Site } from '../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
-import { codeOf } from '../../../protocol/core/errors.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { PartBudgets } from '../../../protocol/replication/part-budgets.ts';
@@ -42,6 +41,9 @@ export function isForInstaller({ request: { head }, resolved }: CountedRequest, 
   return !!isInstaller && INSTALLING.test(headerOf(head, 'npm-command') ?? 'install');
 }
 
+/** Passes resources to the replicator. */
+type Order = (from: Resolved, keys: readonly ResourceKey[], fields: Fields) => void;
+
 interface Wanted {
   /** When each range is followed again. All times are monotonic ms. */
   readonly ranges: Map<string, number>;
@@ -62,20 +64,14 @@ export class Dependencies {
   readonly #fills: Fills;
   readonly #lookup: Lookup;
   readonly #reader: Reader;
-  readonly #order: (from: Resolved, keys: readonly ResourceKey[], fields: Fields) => void;
+  readonly #order: Order;
   readonly #wanted = new BoundedMap<Key16, Wanted>(WANTED_MAX);
   readonly #waiting = new BoundedMap<Key16, () => Promise<void>>(WAITING_MAX);
   /** Limits revalidations, which are outside the budget of the replicator. */
   readonly #budgets = new PartBudgets();
   #active = 0;
 
-  /** `order` passes resources to the replicator. */
-  constructor(
-    context: EdgeContext,
-    fills: Fills,
-    reader: Reader,
-    order: (from: Resolved, keys: readonly ResourceKey[], fields: Fields) => void,
-  ) {
+  constructor(context: EdgeContext, fills: Fills, reader: Reader, order: Order) {
     this.#context = context;
     this.#fills = fills;
     this.#lookup = new Lookup(context);
@@ -126,7 +122,7 @@ export class Dependencies {
       // The client's own request is another chance.
       if (!references) wanted.readAt = 0;
       for (const { key, range } of references?.dependencies ?? [])
-        this.#want(resolved.site, key, range, wanted).catch(this.#failed);
+        this.#want(resolved.site, key, range, wanted).catch(this.#context.failed);
       this.#order(resolved, references?.parts ?? [], wanted.fields);
     });
     if (this.#active < ACTIVE_MAX) void this.#work();
@@ -153,7 +149,7 @@ export class Dependencies {
     this.#active += 1;
     for (const [key16, read] of this.#waiting) {
       this.#waiting.delete(key16);
-      await read().catch(this.#failed);
+      await read().catch(this.#context.failed);
     }
     this.#active -= 1;
   }
@@ -182,8 +178,4 @@ export class Dependencies {
     const renewed = await this.#fills.complete(fillFor('renewal', outgoing, { stored: held?.stored }));
     if (renewed) this.fetched(resolved, renewed);
   }
-
-  readonly #failed = (error: unknown): void => {
-    this.#context.deps.metrics.count('errors_total', { code: codeOf(error) });
-  };
 }

@@ -1,5 +1,4 @@
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
-import { codeOf } from '../../../protocol/core/errors.ts';
 import { type Key16, key16Of, type SiteId } from '../../../protocol/core/ids.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
@@ -79,14 +78,12 @@ export class LazyScripts {
   }
 
   async #work(site: SiteId, queue: Waiting[]): Promise<void> {
-    const { clock, metrics } = this.#context.deps;
+    const { clock } = this.#context.deps;
     this.#queues.set(site, queue);
     for (let file = queue.shift(); file; file = queue.shift()) {
       await sleep(clock, PAUSE_MS);
       if (this.#isClosed) break;
-      await this.#follow(file).catch((error: unknown) =>
-        metrics.count('errors_total', { code: codeOf(error) }),
-      );
+      await this.#follow(file).catch(this.#context.failed);
     }
     this.#queues.delete(site);
   }

@@ -14,7 +14,7 @@ import type { Fields } from '../semantics/fields.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { expiryOf, isPresigned } from '../semantics/signatures.ts';
-import { FACTS } from '../semantics/variants.ts';
+import { FACTS, nameOf } from '../semantics/variants.ts';
 import { originRequest, underRules } from './origin-request.ts';
 import { askOrigin, passedReply } from './pass.ts';
 
@@ -105,7 +105,7 @@ function canonicalFormOf(
   { request, resolved }: Exchange,
   authRequest: OriginRequest,
 ): OriginRequest | undefined {
-  const unknown = request.lines(FACTS.unknown).map((line) => line.slice(0, line.indexOf(': ')));
+  const unknown = request.lines(FACTS.unknown).map(nameOf);
   const headers = authRequest.headers.filter(([name]) => !unknown.includes(name));
   const query = request.path.slice(withoutQuery(request.path).length);
   const { path } = underRules(resolved, withoutQuery(resolved.path) + query, []);

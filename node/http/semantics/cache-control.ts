@@ -75,13 +75,9 @@ const directivesIn = memoized((line) => new Directives([line]));
  * fields, because a shared cache downstream would serve the response without checking credentials.
  */
 export function markPrivate(fields: Fields): Fields {
-  const kept = fields.filter(([name]) => name === 'cache-control' || !OTHER_CACHE_CONTROL.test(name));
-  const control = kept.filter(([name]) => name === 'cache-control').map(([, value]) => value);
-  const rest = kept.filter(([name]) => name !== 'cache-control');
-  return [
-    ...rest,
-    ['cache-control', [...control.filter((value) => value.trim() !== ''), 'private'].join(', ')],
-  ];
+  const control = linesOf(fields, 'cache-control').filter((value) => value.trim() !== '');
+  const rest = fields.filter(([name]) => !OTHER_CACHE_CONTROL.test(name));
+  return [...rest, ['cache-control', [...control, 'private'].join(', ')]];
 }
 
 /**

@@ -141,7 +141,7 @@ export function cachePolicyOf(response: ResponseHead, given: PolicySettings, now
   const named = [...directives.fieldsOf('private'), ...directives.fieldsOf('no-cache')];
   // `max-age` is written for browsers, and is no permission to share a page that starts a session.
   const isPublic = directives.has('public') || directives.has('s-maxage');
-  const isSession = has(headers, 'set-cookie') && !ignoresCookie;
+  const isSession = firstOf(headers, 'set-cookie') !== undefined && !ignoresCookie;
   const sharesSession = rule.sharesCookies && (isPublic || named.includes('set-cookie'));
   const isOfRequest = status >= 400 && !MISSING.has(status) && !isServerError(status);
   const stated = staleLimits(directives, ignoresLifetime);
@@ -219,5 +219,3 @@ function prohibitionOf({ status, headers }: ResponseHead, directives: Directives
   } else if (directives.has('no-store')) return 'no-store';
   return directives.unqualified('private') ? 'private' : undefined;
 }
-
-const has = (headers: Fields, name: string): boolean => firstOf(headers, name) !== undefined;

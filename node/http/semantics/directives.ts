@@ -46,13 +46,8 @@ export class Directives {
 
   /** Field names of a qualified `private` or `no-cache`, in lower case. */
   fieldsOf(name: string): string[] {
-    const value = this.#values.get(name);
-    return value === undefined
-      ? []
-      : value
-          .split(',')
-          .map((field) => field.trim().toLowerCase())
-          .filter((field) => field !== '');
+    const fields = this.#values.get(name)?.split(',') ?? [];
+    return fields.map((field) => field.trim().toLowerCase()).filter((field) => field !== '');
   }
 
   /** Returns the argument as seconds, `INVALID` if it is not a number, or `undefined` if the directive is absent. */

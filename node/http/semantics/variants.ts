@@ -53,6 +53,12 @@ export interface ResponseHead {
   readonly headers: Fields;
 }
 
+/** Returns the head of a 206 or 304 as that of the whole response. */
+export const asWhole = ({ status, headers }: ResponseHead): ResponseHead => ({
+  status: status === 206 || status === 304 ? 200 : status,
+  headers,
+});
+
 /**
  * Returns the variant under which the response to a request is stored. If parts of the request that Vary does not name
  * may have changed the response, the variant is particular to them: an API key gets its own data, and an attacker
