@@ -2,7 +2,6 @@ import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import { needsClient } from '../../../protocol/sites/origins.ts';
 import type { PeerUse } from '../cache/cluster.ts';
-import type { OriginResponse } from '../origins/origin.ts';
 import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
 import type { AnonymousRequest, FillDetails, FillRequest, SharedRequest } from './fill.ts';
 import { PURPOSES, type Purpose, type PurposeTraits } from './purposes.ts';
@@ -102,13 +101,4 @@ export function extentOf(request: FillRequest): Exclude<PurposeTraits['extent'],
   // A sliced file is revalidated through its head.
   if (model?.file || isSliced) return 'head';
   return extent === 'same' ? 'whole' : extent;
-}
-
-/** Tells a replication how the origin has responded. */
-export function reportResponse(
-  { replication }: FillRequest,
-  { status }: OriginResponse,
-  firstByteMs: number,
-): void {
-  replication?.responded?.({ status, firstByteMs });
 }

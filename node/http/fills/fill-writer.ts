@@ -25,22 +25,17 @@ const DISK_MS = 10_000;
 
 /** Writes the origin responses of fills to the store. */
 export class FillWriter {
+  readonly backlog: Backlog;
   readonly #context: EdgeContext;
-  readonly #backlog: Backlog;
   readonly #cacheability: Cacheability;
   readonly #withdraw: (fill: Fill) => void;
 
   /** `withdraw` receives the fills whose response could not be stored. */
   constructor(context: EdgeContext, cacheability: Cacheability, withdraw: (fill: Fill) => void) {
     this.#context = context;
-    this.#backlog = new Backlog(context.options.backlogBytes, context.deps);
+    this.backlog = new Backlog(context.options.backlogBytes, context.deps);
     this.#cacheability = cacheability;
     this.#withdraw = withdraw;
-  }
-
-  /** See `Backlog.accepts`. */
-  accepts(length: number | undefined): boolean {
-    return this.#backlog.accepts(length);
   }
 
   /** Starts to store a response, which clients can read in the meantime. */
@@ -70,7 +65,7 @@ export class FillWriter {
     // A pause in a live stream is no stall.
     if (described.end !== 'doubtful') body.stallMs = this.#context.options.collapseTimeoutMs;
     if (fetched.silence) body.silence = fetched.silence;
-    this.#backlog.reserve(length, fill.done);
+    this.backlog.reserve(length, fill.done);
     fill.waiters.streaming(body, length);
     return {
       kind: 'streaming',
@@ -148,7 +143,7 @@ export class FillWriter {
         const disk = writer?.write(chunk);
         body.push(chunk, writer?.isFollowed);
         // With a known length, clients are served before the last write has returned.
-        if (body.length === response.length) this.#backlog.add(body.length, fill.done);
+        if (body.length === response.length) this.backlog.add(body.length, fill.done);
         if (disk) await waitFor(disk).catch(stopStoring);
         if (!writer && !(await body.room()))
           throw new PresageError('CANCELLED', 'no client is reading the body');
@@ -165,7 +160,7 @@ export class FillWriter {
     }
     body.end(response.trailers());
     fill.waiters.retain();
-    if (!response.length) this.#backlog.add(body.length, fill.done);
+    if (!response.length) this.backlog.add(body.length, fill.done);
     if (!writer) return aborted;
     if (!isPaced && !parent)
       fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);

@@ -31,7 +31,7 @@ import { Cacheability } from './cacheability.ts';
 import { CommonVariants } from './common-variants.ts';
 import { endOf } from './endless.ts';
 import { Fill, type FillOutcome, type FillRequest, type Uncacheable } from './fill.ts';
-import { isAhead, isOwnRequest, reportResponse, requiredStatusOf } from './fill-request.ts';
+import { isAhead, isOwnRequest, requiredStatusOf } from './fill-request.ts';
 import { FillWriter } from './fill-writer.ts';
 import { Lock } from './lock.ts';
 import { Manifests } from './manifests.ts';
@@ -231,8 +231,10 @@ export class Fills {
     if (outcome.kind === 'failed') throw outcome.error;
     if (outcome.kind === 'uncacheable' && leader) outcome.response.body.destroy();
     // Warming must back off and try again, whoever has sent the request that has failed.
-    else if (outcome.kind === 'uncacheable')
-      reportResponse(request, outcome.response, outcome.response.receivedAt - outcome.response.requestedAt);
+    else if (outcome.kind === 'uncacheable') {
+      const { status, receivedAt, requestedAt } = outcome.response;
+      request.replication?.responded?.({ status, firstByteMs: receivedAt - requestedAt });
+    }
     if (outcome.kind === 'streaming') outcome.body.hurry();
     return fill.done;
   }
@@ -460,7 +462,7 @@ export class Fills {
     this.noteVary(key16, names);
     const variant = request.crossed?.variant ?? variantFor(lines, { status, headers });
     if (exceeds(limits.variant, variant.length)) return uncacheable('vary');
-    if (!this.#writer.accepts(file || isSlice ? 0 : response.length)) return uncacheable('overload');
+    if (!this.#writer.backlog.accepts(file || isSlice ? 0 : response.length)) return uncacheable('overload');
     this.#context.deps.cluster?.audits?.observeLifetime(request.resolved.site.id, lifetimeMs);
     if (lifetimeMs === 0 && !isSlice) {
       // Each request needs its own revalidation, so collapsing would only delay it.

@@ -23,7 +23,6 @@ import {
   lacksCredentials,
   mayUseParent,
   peerUseOf,
-  reportResponse,
 } from './fill-request.ts';
 import { hedged } from './hedged-pull.ts';
 import type { FetchedManifest, Manifests } from './manifests.ts';
@@ -71,22 +70,12 @@ interface UpstreamParts {
 /** Gets the response for a fill: from other PoPs if possible, otherwise from the origin. */
 export class Upstream {
   readonly #context: EdgeContext;
-  readonly #slicer: Slicer;
+  readonly #parts: UpstreamParts;
   readonly #auditor: Auditor;
-  readonly #manifests: Manifests;
-  readonly #pauses: Pauses;
-  readonly #revalidations: Revalidations;
 
-  constructor(
-    context: EdgeContext,
-    { slicer, manifests, pauses, revalidations }: UpstreamParts,
-    auditor: Auditor,
-  ) {
-    this.#revalidations = revalidations;
-    this.#manifests = manifests;
-    this.#pauses = pauses;
+  constructor(context: EdgeContext, parts: UpstreamParts, auditor: Auditor) {
     this.#context = context;
-    this.#slicer = slicer;
+    this.#parts = parts;
     this.#auditor = auditor;
   }
 
@@ -117,7 +106,7 @@ export class Upstream {
       },
     };
     const slice = sliceOf(request.resolved.key);
-    const use = slice && this.#slicer.downloadWith(slice, request) ? undefined : peerUseOf(request);
+    const use = slice && this.#parts.slicer.downloadWith(slice, request) ? undefined : peerUseOf(request);
     const answer =
       use && cluster?.hasPeers() ? await this.#askPeers(cluster.peers, fill, request, use, hooks) : undefined;
     if (answer === 'uncacheable' && request.isBackground) throw new PresageError('CONTENT_UNCACHEABLE');
@@ -139,7 +128,7 @@ export class Upstream {
       request.stored &&
       (PURPOSES[request.purpose].status === 'same' ||
         (request.staleIfError && this.#context.stalePolicy.isChosen(request.stored)));
-    if (this.#pauses.has(fill.key16) && canPause())
+    if (this.#parts.pauses.has(fill.key16) && canPause())
       throw new PresageError('ORIGIN_UNREACHABLE', 'the origin has asked for a pause', { status: 429 });
     if (request.purpose === 'holders' || (request.replication?.isPeersOnly && fill.waiters.abandonIfAlone()))
       throw new PresageError('CONTENT_MISSING', 'no other PoP has sent the file');
@@ -164,24 +153,17 @@ export class Upstream {
   /** Keeps the holders in reserve if the stored response is too old to be served when the origin fails. */
   #newerAtPeers(fill: Fill, request: FillRequest): HedgedPull | undefined {
     const { stalePolicy, deps } = this.#context;
-    const { purpose, stored, staleIfError, uncollapsed, resolved } = request;
+    const { purpose, stored, staleIfError, uncollapsed, resolved, source } = request;
     const peers = deps.cluster?.peers;
     if (purpose !== 'client' || !stored?.isReusable || staleIfError || uncollapsed) return undefined;
     // The replicas of other PoPs have the same version, and mostly expire at the same time.
     if (stalePolicy.limitOf(stored) === undefined && deps.index.validity(stored.replica) === 'valid')
       return undefined;
     if (!peers?.isHeld?.(resolved.key16)) return undefined;
-    const { source } = request;
     return {
       afterMs: undefined,
       pull: async (signal) => {
-        const options = {
-          use: 'preferred',
-          source,
-          signal,
-          awaited: fill.awaited,
-        } as const;
-        const found = await peers.fill(resolved, options);
+        const found = await peers.fill(resolved, { use: 'preferred', source, signal, awaited: fill.awaited });
         return found === 'uncacheable' ? undefined : found;
       },
     };
@@ -222,12 +204,12 @@ export class Upstream {
     for (let repeated = 0; ; ) {
       const fetched: FetchedManifest = await this.#fetch(request, stored, fill);
       const { response } = fetched;
-      this.#pauses.observe(request.resolved, request.lines, response);
+      this.#parts.pauses.observe(request.resolved, request.lines, response);
       if (fetched.isUnpulled) {
         if (request.purpose === 'resolution') return { kind: 'replaced', fetched };
         throw new PresageError('CONTENT_UNCACHEABLE');
       }
-      if (stored) this.#revalidations.observe(stored, fetched);
+      if (stored) this.#parts.revalidations.observe(stored, fetched);
       if (response.status === 304 && stored) {
         response.body.destroy();
         const confirmed = fill.invalidated ? undefined : await this.#confirmed(request, stored, fetched);
@@ -278,7 +260,8 @@ export class Upstream {
   #fetch(request: FillRequest, stored: StoredResponse | undefined, fill: Fill): Promise<Fetched> {
     const slice = sliceOf(request.resolved.key);
     const { deps } = this.#context;
-    const conditions = stored && !slice ? this.#revalidations.conditionsFor(stored, deps.demand.now()) : [];
+    const conditions =
+      stored && !slice ? this.#parts.revalidations.conditionsFor(stored, deps.demand.now()) : [];
     // A revalidation costs the origin no body, and a 304 from a parent would leave no trace in the provenance.
     // But a slice whose pull has failed streams from the parent, which may only be busy.
     const route = conditions.length > 0 || request.purpose === 'refresh' ? undefined : fill.route;
@@ -286,11 +269,11 @@ export class Upstream {
       route
         ? this.#sendBy(route, request, fields, fill)
         : this.#send(request, [...conditions, ...fields], fill);
-    if (slice) return this.#slicer.fetchSlice(slice, request, fill, send);
-    if (request.ownRange) return this.#slicer.fetchOwnRange(request, request.ownRange, send);
-    if (extentOf(request) === 'head') return this.#slicer.fetchHead(request, send);
+    if (slice) return this.#parts.slicer.fetchSlice(slice, request, fill, send);
+    if (request.ownRange) return this.#parts.slicer.fetchOwnRange(request, request.ownRange, send);
+    if (extentOf(request) === 'head') return this.#parts.slicer.fetchHead(request, send);
     if (isRegistryManifest(request.resolved))
-      return this.#manifests.fetch(fill, request, stored, (method) =>
+      return this.#parts.manifests.fetch(fill, request, stored, (method) =>
         method === 'GET' && !stored ? send([]) : this.#send(request, [], fill, method),
       );
     return send([]);
@@ -335,8 +318,9 @@ export class Upstream {
     if (!answer) return undefined;
     const { response, ...parent } = answer;
     if (turnOf(request)) this.#context.background.of(request.resolved).observe(response);
+    const firstByteMs = clock.monotonic() - startedAt;
     const receivedAt = Math.max(0, demand.now() - (parent.sharedForMs ?? 0));
-    reportResponse(request, response, clock.monotonic() - startedAt);
+    request.replication?.responded?.({ status: response.status, firstByteMs });
     return {
       ticket,
       response: keyed(this.#context.deps.index, request, response, request.stored),
@@ -380,7 +364,8 @@ export class Upstream {
       queued: (claim) => waiters.queued(claim),
       interim,
     });
-    reportResponse(request, fetched.response, clock.monotonic() - startedAt);
+    const firstByteMs = clock.monotonic() - startedAt;
+    request.replication?.responded?.({ status: fetched.response.status, firstByteMs });
     return fetched;
   }
 

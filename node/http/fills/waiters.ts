@@ -11,11 +11,11 @@ const GRACE_MS = 500;
 export class Waiters {
   /** Aborts when a client joins, whose request must not wait in the queue of background requests. */
   readonly unawaited = new Cancellation();
+  readonly leader: Requester;
   readonly #clock: Clock;
   readonly #cancellation = new Cancellation();
   /** Each requester with the listener on its signal. */
   readonly #waiting = new Map<Requester, () => void>();
-  readonly #leader: Requester;
   /** Whether another network than the leader's has joined. */
   #isShared = false;
   #claim: SlotClaim | undefined;
@@ -24,12 +24,8 @@ export class Waiters {
 
   constructor(clock: Clock, leader: Requester) {
     this.#clock = clock;
-    this.#leader = leader;
+    this.leader = leader;
     this.add(leader);
-  }
-
-  get leader(): Requester {
-    return this.#leader;
   }
 
   get signal(): Signal {
@@ -42,7 +38,7 @@ export class Waiters {
     this.#waiting.set(requester, leave);
     // A network that has used up its share must not delay others by being the first to request a resource.
     this.#claim?.share(network);
-    this.#isShared ||= network !== this.#leader.network;
+    this.#isShared ||= network !== this.leader.network;
     if (signal?.aborted) leave();
     else if (!this.#isRetained) signal?.addEventListener('abort', leave);
   }
@@ -60,7 +56,7 @@ export class Waiters {
 
   /** See `Requester.received`. */
   received(bytes: number): Promise<void> | undefined {
-    return this.#leader.received?.(bytes, this.#isShared);
+    return this.leader.received?.(bytes, this.#isShared);
   }
 
   /** Prevents the cancellation from now on. */

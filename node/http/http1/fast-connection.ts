@@ -1,7 +1,6 @@
 import type { Socket } from 'node:net';
 import type { FastRequest, Receive } from '../messages/fast-request.ts';
-import type { HttpResponse } from '../messages/messages.ts';
-import { HEADER_BYTES_MAX } from '../messages/messages.ts';
+import { HEADER_BYTES_MAX, type HttpResponse } from '../messages/messages.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
 import type { ServedConnection, SlowPath } from '../messages/served-connection.ts';
 import { readIntoSharedBuffer } from '../messages/shared-buffer.ts';

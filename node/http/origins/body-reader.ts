@@ -1,10 +1,7 @@
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
-import type { Piece } from '../../../protocol/core/ports/extents.ts';
-import { bytesOf } from '../../../protocol/core/ports/extents.ts';
-import type { Fields } from '../semantics/fields.ts';
-import { codingOf } from '../semantics/fields.ts';
-import type { ByteRange } from '../semantics/ranges.ts';
-import { rangeIn } from '../semantics/ranges.ts';
+import { bytesOf, type Piece } from '../../../protocol/core/ports/extents.ts';
+import { codingOf, type Fields } from '../semantics/fields.ts';
+import { type ByteRange, rangeIn } from '../semantics/ranges.ts';
 import { ifRangeMatches, preferredValidator } from '../semantics/validators.ts';
 import { BodyChecksum } from './body-checksum.ts';
 import type { OriginResponse } from './origin.ts';

@@ -2,10 +2,8 @@ import { Readable } from 'node:stream';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { SlicedFile } from '../../../protocol/core/slices.ts';
 import { retryDelayMs } from '../semantics/date.ts';
-import type { Fields } from '../semantics/fields.ts';
-import { codingOf, firstOf } from '../semantics/fields.ts';
-import type { ByteRange } from '../semantics/ranges.ts';
-import { rangeIn } from '../semantics/ranges.ts';
+import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
+import { type ByteRange, rangeIn } from '../semantics/ranges.ts';
 import type { OriginResponse } from './origin.ts';
 
 export const rangeField = ({ start, end }: ByteRange): Fields[number] => [

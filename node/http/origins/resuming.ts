@@ -9,8 +9,7 @@ import { NARROWING } from '../semantics/request-fields.ts';
 import { hasStrongValidator, preferredValidator } from '../semantics/validators.ts';
 import type { Routed, Send } from './attempt.ts';
 import { BodyChecksum } from './body-checksum.ts';
-import type { BodyOffer, Sources } from './body-reader.ts';
-import { BodyReader, forwardOnly, placeOf } from './body-reader.ts';
+import { type BodyOffer, BodyReader, forwardOnly, placeOf, type Sources } from './body-reader.ts';
 import type { OriginResponse } from './origin.ts';
 import { refusalOf } from './ranges.ts';
 

@@ -1,7 +1,6 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
-import type { Content, Reply } from '../cache/reply.ts';
-import { readThrough } from '../cache/reply.ts';
+import { type Content, type Reply, readThrough } from '../cache/reply.ts';
 import { TEXT_BYTES_MAX } from '../formats/text.ts';
 import type { Signal } from '../messages/cancellation.ts';
 

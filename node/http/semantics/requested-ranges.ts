@@ -1,5 +1,4 @@
-import type { Fields } from './fields.ts';
-import { codingOf, firstOf } from './fields.ts';
+import { codingOf, type Fields, firstOf } from './fields.ts';
 import { type ByteRange, parseRanges } from './ranges.ts';
 import { type Conditions, evaluate, ifRangeMatches } from './validators.ts';
 

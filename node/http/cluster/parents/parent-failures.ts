@@ -2,8 +2,7 @@ import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
 import type { PopId, SiteId } from '../../../../protocol/core/ids.ts';
 import { isDenial, isRefusal, UNAVAILABLE } from '../../../../protocol/core/origin-statuses.ts';
 import type { Clock } from '../../../../protocol/core/ports/clock.ts';
-import type { Problem } from '../../../../protocol/core/problems.ts';
-import { problem } from '../../../../protocol/core/problems.ts';
+import { type Problem, problem } from '../../../../protocol/core/problems.ts';
 import { ORIGIN_TIMES_MAX } from '../../../../protocol/replication/parent-messages.ts';
 
 // A parent's failure is not the origin's answer. If the origin's allow list lacks one PoP, or its rate limit has caught

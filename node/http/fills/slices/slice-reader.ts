@@ -2,8 +2,12 @@ import { buffer } from 'node:stream/consumers';
 import { coded, PresageError } from '../../../../protocol/core/errors.ts';
 import { type Key16, key16Of } from '../../../../protocol/core/ids.ts';
 import type { Piece } from '../../../../protocol/core/ports/extents.ts';
-import type { FetchTicket, PurgeFence, Replica } from '../../../../protocol/core/replica.ts';
-import { coversFence } from '../../../../protocol/core/replica.ts';
+import {
+  coversFence,
+  type FetchTicket,
+  type PurgeFence,
+  type Replica,
+} from '../../../../protocol/core/replica.ts';
 import {
   HEAD_BYTES,
   rangeOfSlice,

@@ -1,8 +1,7 @@
 import { coded, PresageError } from '../../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../../protocol/core/ids.ts';
 import type { Piece } from '../../../../protocol/core/ports/extents.ts';
-import type { PurgeFence } from '../../../../protocol/core/replica.ts';
-import { isParticular } from '../../../../protocol/core/replica.ts';
+import { isParticular, type PurgeFence } from '../../../../protocol/core/replica.ts';
 import {
   HEAD_BYTES,
   SLICE_BYTES,
@@ -18,12 +17,10 @@ import type { BodySource, Reply } from '../../cache/reply.ts';
 import { failureReply, isOfCache } from '../../delivery/errors.ts';
 import type { BegunFile } from '../../messages/messages.ts';
 import { BodyChecksum } from '../../origins/body-checksum.ts';
-import type { BodyOffer, Sources } from '../../origins/body-reader.ts';
-import { BodyReader } from '../../origins/body-reader.ts';
+import { type BodyOffer, BodyReader, type Sources } from '../../origins/body-reader.ts';
 import { isVersion } from '../../origins/ranges.ts';
 import { forwardRead } from '../../proxy/reads.ts';
-import type { Fields } from '../../semantics/fields.ts';
-import { firstOf } from '../../semantics/fields.ts';
+import { type Fields, firstOf } from '../../semantics/fields.ts';
 import { type ByteRange, rangeIn } from '../../semantics/ranges.ts';
 import { rangesToSend } from '../../semantics/requested-ranges.ts';
 import { originAsSource } from '../continued-reply.ts';
