@@ -102,7 +102,8 @@ export class Exchanges {
       );
     } finally {
       this.#open.delete(serial);
-      if (exchange) this.#end(exchange);
+      exchange?.response.off('close', exchange.permit.abandon);
+      exchange?.permit.release();
       pendingLease?.end();
     }
   }
@@ -141,10 +142,5 @@ export class Exchanges {
     };
     response.on('close', exchange.permit.abandon);
     return exchange;
-  }
-
-  #end(exchange: OpenExchange): void {
-    exchange.response.off('close', exchange.permit.abandon);
-    exchange.permit.release();
   }
 }

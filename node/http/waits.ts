@@ -12,6 +12,7 @@ import type { OpenExchange } from './exchanges.ts';
 import { cacheControlOf } from './semantics/cache-control.ts';
 import { cachePolicyOf } from './semantics/cache-policy.ts';
 import { type Fields, linesOf } from './semantics/fields.ts';
+import { asWhole } from './semantics/variants.ts';
 
 /** A reply, and what must be called once it has been sent. */
 export interface WatchedReply {
@@ -106,21 +107,16 @@ function reasonOf({ options, deps }: WaitContext, exchange: OpenExchange, reply:
   const hasCookie = request.lines('cookie').length > 0;
   if (source.isReusable && !hasCookie) return usual;
 
-  // A range or a 304 has the cache policy of the whole response.
-  const status = reply.status === 206 || reply.status === 304 ? 200 : reply.status;
+  const whole = asWhole({ status: reply.status, headers: fields });
   const rule = ruleOf(resolved.site, resolved.effectiveRules, resolved.key, options.heuristic);
-  const { refusal, lifetimeMs, isExplicit, names } = cachePolicyOf(
-    { status, headers: fields },
-    rule,
-    deps.demand.now(),
-  );
+  const { refusal, lifetimeMs, isExplicit, names } = cachePolicyOf(whole, rule, deps.demand.now());
   const { settings, overruledBy } = resolved.effectiveRules;
   if (refusal === 'event-stream') return 'method';
   if (refusal === 'no-store' || refusal === 'private') return 'no-store';
   if (refusal === 'set-cookie') return 'set-cookie';
   if (refusal !== undefined && refusal !== 'freshness') return 'unstorable';
   // The operator wants such a response to be revalidated.
-  if (lifetimeMs === 0 && settings.lifetime?.[status] === 0) return usual;
+  if (lifetimeMs === 0 && settings.lifetime?.[whole.status] === 0) return usual;
   if (lifetimeMs === 0)
     return isExplicit || cacheControlOf(fields).directives.has('no-cache') ? 'no-cache' : 'no-lifetime';
   const dependsOnCookies = overruledBy !== undefined || names.includes('cookie');
