@@ -162,6 +162,8 @@ export class Fills {
       if (first) return this.move(requester, fill, first);
       fill.waiters.remove(requester);
       own = this.#start({ ...request, skipsPeers: true, isDirect: true }, lock);
+      // The client watches the fill that it has joined, which may be a refresh and never be late.
+      void own.late.promise.then(fill.late.resolve);
     }
     const first = await Promise.race([lock.take(), own.outcome.then(() => own)]);
     const isUsable =

@@ -6,8 +6,7 @@ import { isPrivate, type Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Lookup, reuseOf } from '../cache/lookup.ts';
 import { ageOf } from '../cache/stored-response.ts';
-import { sendInterim } from '../delivery/delivery.ts';
-import type { OpenExchange } from '../exchanges.ts';
+import { type ClientChannel, sendInterim } from '../delivery/delivery.ts';
 import { resolvedKey, sharedRequest } from '../fills/requests.ts';
 import { type Format, formatOf } from '../formats/formats.ts';
 import { Directives } from '../semantics/directives.ts';
@@ -48,7 +47,7 @@ export class EarlyHints {
   }
 
   /** Call it only if `takesHints`. Resolves when the hints are sent, or at the next turn of the event loop. Never rejects. */
-  async send(exchange: OpenExchange): Promise<void> {
+  async send(exchange: Exchange & ClientChannel): Promise<void> {
     const { metrics, yieldTurn } = this.#context.deps;
     const sent = this.#linksFor(exchange)
       .then(

@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import { begin, end, get, held, origin } from './fill-fixture.ts';
+import { begin, end, get, held, origin, under } from './fill-fixture.ts';
 import type { Handler } from './origin.ts';
 
 afterEach(end);
@@ -31,8 +31,8 @@ describe.each([0, 1])('With %i threads', (threads) => {
     await begin(sends(200, { ...EXPIRED, ...fields }), {
       threads,
       site: { rules: rule ? [{ name: 'site', ...rule }] : [] },
-      options: { staleIfErrorSeconds: chosen },
-      originOptions: { responseTimeoutMs: lateMs },
+      options: { staleIfErrorSeconds: chosen, collapseTimeoutMs: lateMs / 3 },
+      originOptions: { responseTimeoutMs: lateMs, passTimeoutMs: 3_600_000 },
     });
     await text(headers);
     await expect.poll(() => held('/a'), { interval: 2 }).toHaveLength(1);
@@ -87,6 +87,16 @@ describe.each([0, 1])('With %i threads', (threads) => {
     release();
     await expect.poll(() => String(held('/a')[0]?.headers)).toContain('max-age=600');
     expect([await text(headers), origin.seen.length]).toEqual(['new', 2]);
+  });
+
+  it('a client that has joined a hanging refresh gets the stale page once its own fetch is late', async () => {
+    await store({ rule: RULED, lateMs: 600 });
+    const release = holdBack({ 'cache-control': 'max-age=600' });
+    const refreshed = Promise.allSettled([under.edge.refresher.refreshOnBehalf(under.site, held('/a')[0]!)]);
+    await expect.poll(() => origin.seen, { interval: 2 }).toHaveLength(2);
+    expect(await text()).toBe('old');
+    release();
+    await refreshed;
   });
 
   it('a session waits for its own response while guests get the stale one', async () => {
