@@ -144,11 +144,12 @@ function rapidResets(count: number): Buffer {
   return Buffer.concat(frames);
 }
 
-/** Returns the last stream ID of the GOAWAY frame (RFC 9113 §6.8), or infinity without one. */
+/** Returns the last stream ID of the final GOAWAY frame (RFC 9113 §6.8), or infinity without one. */
 function lastStreamIn(bytes: Buffer): number {
+  let last = Number.POSITIVE_INFINITY;
   for (let at = 0; at + 13 <= bytes.length; at += 9 + bytes.readUIntBE(at, 3))
-    if (bytes[at + 3] === 7) return bytes.readUInt32BE(at + 9) & 0x7fff_ffff;
-  return Number.POSITIVE_INFINITY;
+    if (bytes[at + 3] === 7) last = bytes.readUInt32BE(at + 9) & 0x7fff_ffff;
+  return last;
 }
 
 /** Sends bytes, discards the response, and disconnects after `HANG_UP_MS` at the latest. */
