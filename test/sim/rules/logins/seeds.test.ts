@@ -1,10 +1,12 @@
 import { expect, it } from 'vitest';
-import { seedsUpTo } from '../../../support/seed.ts';
 import { drawPlot } from './draw.ts';
 import { judge } from './oracle/judge.ts';
 import { simulate } from './simulation.ts';
 
-it.each(seedsUpTo(12))('nothing personal leaks from the site of seed %i', async (seed) => {
+/** Between them, these have shown leaks, lost sessions, spent quotas and pictures, refused writes and stale pages. */
+const SEEDS = [5, 8, 10, 14, 24, 37];
+
+it.each(SEEDS)('the site of seed %i neither leaks nor breaks', async (seed) => {
   const violations = judge(await simulate(drawPlot(seed))).map(({ what }) => what);
   expect(violations, `npm run sim -- --world logins --seeds 1 --from ${seed}`).toEqual([]);
 });
