@@ -16,7 +16,7 @@ afterEach(() => cluster.stop());
 const origin = { version: 1, isTagFixed: false, readMs: 5, bodyMs: 0, writeStatus: 204, reads: 0 };
 
 const originOn = (clock: Clock): Pick<OriginClient, 'fetch'> => ({
-  async fetch({ method, path, headers }: OriginRequest) {
+  async fetch({ method, headers }: OriginRequest) {
     const requestedAt = clock.now();
     const isRead = method === 'GET';
     if (isRead) origin.reads += 1;
