@@ -61,7 +61,7 @@ describe('Prefetching', () => {
 
   it.each([
     ['with a query', '/query/i?', 'max-age=600'],
-    ['of a personal page', '/personal/', 'private'],
+    ['of an unstored page', '/unstored/', 'no-cache'],
   ])('keeps parts %s at the PoP of the client', async (_, prefix, control) => {
     const page = Array.from({ length: 12 }, (_, i) => `<img src="${prefix}${i}">`).join('');
     files.set(`/${control}`, [{ ...HTML, 'cache-control': control }, page]);

@@ -41,7 +41,7 @@ describe('Request collapsing', () => {
       response.end(body);
     });
     const slow = slowClient('/a');
-    await pause(50);
+    await expect.poll(() => origin.seen).toHaveLength(1);
     // The slow client reads only afterwards, so waiting for it would deadlock.
     const quick = await get('/a');
     expect(digest(quick.bytes)).toBe(digest(body));

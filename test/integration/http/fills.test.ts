@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto';
 import { open } from 'node:fs/promises';
-import { setTimeout as pause } from 'node:timers/promises';
 import { request } from 'undici';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
@@ -15,13 +14,16 @@ describe('Fills', () => {
   ] as [string, Record<string, string>][])(
     'aborts the response and stores nothing if a body %s is truncated',
     async (_how, headers) => {
+      const begun = Promise.withResolvers<void>();
       await begin(async (_message, response) => {
         response.writeHead(200, { 'cache-control': 'max-age=60', ...headers });
         response.write('half');
-        await pause(30);
+        await begun.promise;
         response.destroy();
       });
-      await expect(get('/a')).rejects.toThrow();
+      const { body } = await request(`${under.url}/a`);
+      begun.resolve();
+      await expect(body.text()).rejects.toThrow();
       await expect.poll(() => under.blobs.usage()).toMatchObject({ contents: 0, diskBytes: 0 });
       expect(held('/a')).toEqual([]);
       origin.handler = (_message, response) =>
@@ -41,7 +43,7 @@ describe('Fills', () => {
     under.index.purge(keyOf('/a'));
     purged.resolve();
     expect(await answer.text()).toBe('old');
-    await pause(50);
+    await under.edge.fills.written();
     expect(held('/a')).toEqual([]);
   });
 
@@ -56,7 +58,7 @@ describe('Fills', () => {
     await (await request(`${under.url}/a`, { method: 'POST', body: 'x' })).body.dump();
     done.resolve();
     expect((await answer).bytes.toString()).toBe('old');
-    await pause(50);
+    await under.edge.fills.written();
     expect(held('/a')).toEqual([]);
   });
 
@@ -115,9 +117,10 @@ describe('Storage failures', () => {
       { blobs: { budgetBytes: 1_000_000 } },
     );
     const slow = slowClient('/a');
-    await pause(30);
+    await expect.poll(() => origin.seen).toHaveLength(1);
+    const joins = vi.spyOn(under.edge.fills, 'join');
     const quick = get('/a');
-    await pause(100);
+    await expect.poll(() => joins).toHaveBeenCalled();
     expect(digest(await slow.rest())).toBe(digest(body));
     expect(digest((await quick).bytes)).toBe(digest(body));
     expect(held('/a')).toEqual([]);
@@ -250,9 +253,9 @@ describe('Proactive replication', () => {
     });
     const fetching = copy('/a');
     await expect.poll(() => origin.seen.length).toBe(1);
+    const joins = vi.spyOn(under.edge.fills, 'join');
     const client = get('/a');
-    // Joining a fill is not observable, so allow ample time for it.
-    await pause(300);
+    await expect.poll(() => joins).toHaveBeenCalled();
     joined.resolve();
     const replica = await fetching;
     expect(replica).toMatchObject({ source: 'plan', size: 4, variant: '' });

@@ -91,6 +91,8 @@ describe('HttpsTransfers', () => {
   it.each([false, true])(
     'serves a chunk before the rest of the blob has arrived (encrypted on disk: %s)',
     async (encrypted) => {
+      // The file of an earlier test may still be open.
+      const manifest = await manifestAt(server, await server.blobs.put(chunksOf(encrypted ? 4 : 5)));
       const third = await openTransferPop(5);
       introduce(third, client);
       const assembler = await client.blobs.resume(manifest, { encrypted });
