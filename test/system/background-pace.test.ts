@@ -79,7 +79,7 @@ it('stale-while-revalidate and rehearsals obey Retry-After, and one client canno
     async () => (await statusOf('/a')) === 200 && (await rejected()) > 0,
   );
   const before = await rejected();
-  expect([await statusOf('/b'), await statusOf('/c', { cookie: 'session=1' })]).toEqual([200, 200]);
+  expect([await statusOf('/b'), await statusOf('/c', { cookie: '_ga=1' })]).toEqual([200, 200]);
   await until('both are dropped', async () => (await rejected()) >= before + 2);
   expect(seen.splice(0)).toEqual(['/a', '/b', '/c', '/a']);
 

@@ -22,9 +22,10 @@ const SEED = 5371;
 const SEEDS = process.env.LOGINS_SEEDS?.split(',').map(Number) ?? [SEED];
 /** `http.threads` of each PoP. */
 const THREADS = [1, 2, 2];
-/** These depend on how fast the machine is, so only the simulation reports them. */
-const TIMED = /^(?:stale: .* (?:expired|withdrawn)|lockout|stampede|failure: a request waits)/;
-const PROXY = `proxy_http_version 1.1; proxy_set_header X-Forwarded-For $remote_addr; proxy_redirect off;`;
+/** These depend on how fast the machine is, or on which PoP has sent a request, so only the simulation reports them. */
+const TIMED =
+  /^(?:stale: .* (?:expired|withdrawn)|lockout|stampede|failure: a request waits|effect: .* that it has not caused)/;
+const PROXY = `proxy_http_version 1.1; proxy_set_header X-Forwarded-For $remote_addr; proxy_redirect off; gzip off;`;
 const CACHE = 'proxy_cache all; proxy_cache_lock on;';
 const ZONE = 'proxy_cache_path cache keys_zone=all:1m;';
 
