@@ -184,7 +184,10 @@ function withSites(charter: string, sites: Iterable<Site>): string {
 
 /** Declares a test for each program: its scenario must go the same way through a cluster as directly, in every mode. */
 export function compare(all: readonly Program[]): void {
-  const programs = all.filter(({ long }) => IS_LONG || !long);
+  // Operated programs come last: `Sites.change` does not know the versions that `presage apply` has used.
+  const programs = all
+    .filter(({ long }) => IS_LONG || !long)
+    .sort((a, b) => Number(a.isOperated ?? false) - Number(b.isOperated ?? false));
   describe.runIf(programs.length > 0)('Through three PoPs as directly', () => {
     const shared = new Stage();
     let starting: Promise<Sites>;
