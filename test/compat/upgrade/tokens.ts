@@ -23,7 +23,8 @@ export const TOKEN_LEAKS: Readonly<Record<string, Leak>> = {
         .writeHead(headers['if-none-match'] ? 304 : 200, {
           etag: '"1"',
           'cache-control': 'public, max-age=3600',
-          ...(headers.authorization && { 'x-token': SECRET }),
+          // A public 200 is shared with all its headers, so only the 304 has one for Alice.
+          ...(headers.authorization && headers['if-none-match'] && { 'x-token': SECRET }),
         })
         .end('list'),
     async cause(visit) {
