@@ -96,7 +96,7 @@ export const KEYS = {
   ),
   'http.threads': optional(
     KINDS.workers,
-    'Number of threads for client connections. With 1, the main thread serves them. By default, the cores less one, as far as memory allows.',
+    'Number of threads for client connections. With 1, the main thread serves them. By default, worker threads do: the cores less one and at least one, as far as memory allows.',
   ),
   'http.tls.certificate': optional(
     KINDS.path,

@@ -34,13 +34,18 @@ export function leastMemory({ storage, memory, http, dns }: Sizes): number {
   return MIB * Math.ceil(Math.max(needed + RESERVE.leastBytes, needed / (1 - RESERVE.share)) / MIB);
 }
 
-/** A single thread is the main thread. */
+/** In a setting, a single thread is the main thread. */
 const workersOf = ({ threads = 1 }: Sizes['http']): number => (threads > 1 ? threads : 0);
 
-/** Returns the default of `http.threads`: the cores less one, as far as they fit into half of the spare memory. */
-export function defaultHttpThreads(sizes: Sizes, cores: number, totalBytes: number): number {
+/**
+ * Returns the number of worker threads for clients; with 0, the main thread serves them. By default, it is the cores less
+ * one, as far as they fit into half of the spare memory. Even a single core gets a worker: the system interrupts the main
+ * thread for a hit, which its event loop cannot do.
+ */
+export function httpWorkers(sizes: Sizes, cores: number, totalBytes: number): number {
+  if (sizes.http.threads !== undefined) return workersOf(sizes.http);
   const fitting = Math.floor((totalBytes - leastMemory(sizes)) / 2 / HTTP_THREAD_BYTES);
-  return Math.max(1, Math.min(cores - 1, fitting, THREADS_MAX));
+  return Math.max(0, Math.min(Math.max(1, cores - 1), fitting, THREADS_MAX));
 }
 
 /** Returns the maximum size of a cache that is not set. In `smallest`, these caches have `LEAST_CACHE_BYTES`. */

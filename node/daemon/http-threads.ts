@@ -3,7 +3,7 @@ import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Identity } from '../cluster/identity.ts';
 import { usableCores } from '../config/cgroups.ts';
 import type { Config } from '../config/config.ts';
-import { defaultHttpThreads } from '../config/memory.ts';
+import { httpWorkers } from '../config/memory.ts';
 import type { Memory } from '../platform/memory.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import type { BlobPlace } from '../storage/blobs/chunk-file.ts';
@@ -26,13 +26,13 @@ interface Parts extends Pick<Pop, 'edge' | 'store'> {
   readonly metrics: MetricsRegistry;
 }
 
-/** Moves the listeners of the edge to threads, if there is more than one. Closing the edge ends them. */
+/** Moves the listeners of the edge to worker threads, if the PoP has any. Closing the edge ends them. */
 export async function startHttpThreads(
   { config, identity, edge, store, memory, log, metrics }: Parts,
   blobs: BlobPlace,
 ): Promise<void> {
-  const threads = config.http.threads ?? defaultHttpThreads(config, usableCores(), memory.limit.max);
-  if (threads === 1) return;
+  const threads = httpWorkers(config, usableCores(), memory.limit.max);
+  if (threads === 0) return;
   const { HttpThreads } = await import('../http/threads/threads.ts');
   const unsentBytes = Math.ceil((MEMORY_SHARE * memory.limit.max) / threads);
   const wantedBytes = Math.max(COPIES.leastBytes, Math.ceil(COPIES.share * config.storage.memory));

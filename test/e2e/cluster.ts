@@ -27,11 +27,8 @@ export interface TestCluster {
 }
 
 const EXACT_SOURCES = ['--cluster-audit', '0', '--p2p-patience', '10s'];
-/**
- * Flags of all PoPs but the first. HTTP threads add half to the processor time of a start, so these run as on a machine
- * with two cores, and each cluster has both kinds.
- */
-const SMALL_MACHINE = process.env.PRESAGE_HTTP_THREADS ? [] : ['--http-threads', '1'];
+/** Flags of the third PoP. Its main thread serves clients, as on a machine with little memory, so a cluster has both kinds. */
+const SMALL_MACHINE = ['--http-threads', '1'];
 
 /** Starts real daemons in the regions `r0`, `r1`, …, one each. The first is the bootstrap peer. */
 export async function startCluster(
@@ -134,7 +131,7 @@ export async function startCluster(
         ...['--config', config, '--listen', listen, ...bootstrap, ...announce],
         ...['--transfer', `${peerAddressOf(index)}:${transferPorts[index]}`],
         ...(flags.includes('--http') ? [] : ['--http', `${host}:0`]),
-        ...(index > 0 ? SMALL_MACHINE : []),
+        ...(index === 2 ? SMALL_MACHINE : []),
         ...(options.exactSources ? EXACT_SOURCES : []),
         ...['--dns', `${host}:0`, ...flags],
       ],

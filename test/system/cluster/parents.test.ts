@@ -6,7 +6,6 @@ import { request } from 'undici';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { presage } from '../../support/command.ts';
-import { AS_SHIPPED } from '../real/shipped.ts';
 import { Stage, writeFiles } from '../real/stage.ts';
 
 const FILM = randomBytes(7 << 20);
@@ -36,7 +35,7 @@ describe('A parent, with HTTP threads, cookies and originAuth,', () => {
       flags: (pop) => {
         const secrets = stage.folder('secrets');
         writeFiles(secrets, { key: `${pop}` });
-        return [...AS_SHIPPED, '--secrets-directory', secrets];
+        return ['--secrets-directory', secrets];
       },
     });
     stage.defer(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));

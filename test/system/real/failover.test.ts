@@ -6,7 +6,6 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { http, startDaemon, until } from '../../e2e/daemon.ts';
 import { IS_LONG, installed } from '../../support/programs.ts';
 import { startNginx } from './programs/nginx.ts';
-import { AS_SHIPPED } from './shipped.ts';
 import { Stage, writeFiles } from './stage.ts';
 
 /** How long the load continues once the origin is skipped, ms. For a release, that includes its trials. */
@@ -27,11 +26,7 @@ async function start(stage: Stage) {
   const directory = stage.folder('pop');
   const site = `id = "main"\nhosts = ["*"]\norigin = ${JSON.stringify(origins)}\noriginTimeout = "${ORIGIN_TIMEOUT}"`;
   writeFiles(directory, { 'presage.toml': `[[sites]]\n${site}\n` });
-  const pop = await startDaemon(join(directory, 'data'), [
-    ...AS_SHIPPED,
-    '--config',
-    join(directory, 'presage.toml'),
-  ]);
+  const pop = await startDaemon(join(directory, 'data'), ['--config', join(directory, 'presage.toml')]);
   stage.defer(() => pop.stop('SIGKILL'));
   const worker = Number((await http({ url: `${origins[0]}/small` })).headers['x-worker']);
   const master = Number(/^PPid:\s*(\d+)/m.exec(readFileSync(`/proc/${worker}/status`, 'utf8'))?.[1]);

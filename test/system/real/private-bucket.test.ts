@@ -6,7 +6,6 @@ import { type Daemon, http, startDaemon, until } from '../../e2e/daemon.ts';
 import { installed } from '../../support/programs.ts';
 import { KEY, presign, S3_PROGRAMS, SECRET, s3Client, serveS3 } from './programs/s3.ts';
 import { Relay } from './relay.ts';
-import { AS_SHIPPED } from './shipped.ts';
 import { Stage, writeFiles } from './stage.ts';
 
 const MIB = 1024 ** 2;
@@ -54,11 +53,7 @@ describe.runIf(installed(...S3_PROGRAMS))('A private bucket', () => {
       rules = [{ path = ["/*/*"], lifetime = "1h", key.query = [] }]`;
     const directory = stage.folder('pop');
     writeFiles(directory, { 'presage.toml': config });
-    pop = await startDaemon(join(directory, 'data'), [
-      ...AS_SHIPPED,
-      '--config',
-      join(directory, 'presage.toml'),
-    ]);
+    pop = await startDaemon(join(directory, 'data'), ['--config', join(directory, 'presage.toml')]);
     stage.defer(() => pop.stop('SIGKILL'));
   }, 300_000);
   afterAll(() => stage.close());

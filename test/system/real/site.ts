@@ -7,7 +7,6 @@ import { type Daemon, until } from '../../e2e/daemon.ts';
 import { parseMetrics, scrape } from '../../support/prometheus-text.ts';
 import { isMarked, pathOf } from './harness/messages.ts';
 import { isCheck, Relay, type Relayed } from './relay.ts';
-import { AS_SHIPPED } from './shipped.ts';
 import type { Stage } from './stage.ts';
 
 export interface SiteOptions {
@@ -106,7 +105,7 @@ export class Site {
       origin: origin.url,
       site: toml,
       charter: (text) => text.replace(/^epoch = .*\nhorizon = .*\n/, epoch ? `epoch = "${epoch}"\n` : ''),
-      flags: () => [...AS_SHIPPED, ...flags],
+      flags: () => flags,
     });
     stage.defer(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
     await cluster.meshed();

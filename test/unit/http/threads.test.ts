@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { Writable } from 'node:stream';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { defaultHttpThreads } from '../../../node/config/memory.ts';
+import { httpWorkers } from '../../../node/config/memory.ts';
 import { ChangeCounters } from '../../../node/http/threads/change-counters.ts';
 import { ChannelStream } from '../../../node/http/threads/channel-stream.ts';
 import { Link, linkEnds } from '../../../node/http/threads/link.ts';
@@ -57,20 +57,25 @@ it('lets the event loop run while another thread sends many frames', async () =>
 });
 
 it.each([
-  [1, 16_384, 1],
-  [2, 16_384, 1],
-  [8, 16_384, 7],
-  [8, 1_100, 3],
-  [8, 512, 1],
-])('with %i cores and %i MiB, the default of http.threads is %i', (cores, totalMiB, threads) => {
-  const sizes = {
-    storage: { memory: 64 * MIB, objects: 0 },
-    memory: { history: 64 * MIB },
-    http: {},
-    dns: { threads: 1 },
-  };
-  expect(defaultHttpThreads(sizes, cores, totalMiB * MIB)).toBe(threads);
-});
+  [1, 16_384, undefined, 1],
+  [2, 16_384, undefined, 1],
+  [8, 16_384, undefined, 7],
+  [8, 1_100, undefined, 3],
+  [8, 512, undefined, 0],
+  [8, 16_384, 1, 0],
+  [1, 16_384, 2, 2],
+])(
+  'with %i cores, %i MiB and http.threads = %s, clients get %i workers',
+  (cores, totalMiB, threads, workers) => {
+    const sizes = {
+      storage: { memory: 64 * MIB, objects: 0 },
+      memory: { history: 64 * MIB },
+      http: { threads },
+      dns: { threads: 1 },
+    };
+    expect(httpWorkers(sizes, cores, totalMiB * MIB)).toBe(workers);
+  },
+);
 
 describe('What the main thread shares', () => {
   const KEY = 'a'.repeat(32) as Key16;

@@ -48,7 +48,7 @@ function start(stage: Stage, pop: number, flags: readonly string[]): Promise<Dae
   const link = `--capacity-bandwidth=${WORLD.linksMbit[pop]! / 8}MB/s`;
   const data = join(stage.directory, dataOf(pop));
   // Five PoPs share the cores, and each nginx has one worker too.
-  const words = ['start', `--data-dir=${data}`, '--http=:80', '--http-threads=1', link, ...flags];
+  const words = ['start', `--data-dir=${data}`, '--http=:80', link, ...flags];
   return awaitReady(launch(stage, pop, words), data);
 }
 

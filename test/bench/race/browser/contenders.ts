@@ -77,7 +77,6 @@ async function startPresage(network: Network, lane: number, { name, program }: E
       `--http=https://:${portOf(lane, 'http')}`,
       `--http-tls-certificate=${CERTIFICATE}`,
       `--http-tls-key=${KEY}`,
-      '--http-threads=1',
       '--dns=off',
       `--listen=/ip4/${addressOf(site)}/tcp/${portOf(lane, 'p2p')}`,
       `--transfer=${endpointOf(lane, site, 'transfer')}`,

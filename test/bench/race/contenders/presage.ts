@@ -76,7 +76,6 @@ export async function startPresage({ plan, network, directory }: Stage): Promise
       http: endpointOf(pop, 'http'),
       'http-trusted': gatewayOf(pop),
       // Five PoPs share the cores, and each nginx has one worker too.
-      'http-threads': 1,
       dns: 'off',
       metrics: endpointOf(pop, 'metrics'),
       listen: p2pOf(pop),

@@ -4,7 +4,6 @@ import { startCluster, type TestCluster } from '../../../e2e/cluster.ts';
 import { PRESAGE } from '../../../e2e/daemon.ts';
 import { IS_LONG, installed } from '../../../support/programs.ts';
 import { Relay } from '../relay.ts';
-import { AS_SHIPPED } from '../shipped.ts';
 import { httpPortOf, untilActivated } from '../site.ts';
 import { Stage, writeFiles } from '../stage.ts';
 import { Oracle } from './oracle.ts';
@@ -65,7 +64,6 @@ class Sites {
     const cluster = await startCluster(operator.directory, 3, {
       origin: '',
       epoch: '2s',
-      flags: () => AS_SHIPPED,
       charter: (text) => {
         operator.charter = withSites(text, sites.values());
         return operator.charter;
