@@ -18,14 +18,15 @@ export class FileOrigin {
   delayMs = 0;
   /** Whether bodies are written as the connection takes them, so that `sent` ends where it closed. */
   isStreaming = false;
-  onRequest: () => void = () => undefined;
+  /** A promise that it returns delays the response. */
+  onRequest: () => unknown = () => undefined;
   /** May return the status and headers with which a request is refused. */
   refuse: (headers: IncomingHttpHeaders) => [number, OutgoingHttpHeaders?] | undefined = () => undefined;
   readonly #files = new Map<string, { body: Buffer; etag: string }>();
   #versions = 0;
   readonly #server = createServer(async ({ url: path = '', method, headers }, response) => {
     this.requests.push(headers);
-    this.onRequest();
+    await this.onRequest();
     const refusal = this.refuse(headers);
     if (refusal) return void response.writeHead(...refusal).end();
     if (this.delayMs > 0) await sleep(this.delayMs);

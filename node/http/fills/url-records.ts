@@ -12,7 +12,8 @@ export const PASS_MS = 60_000;
 /** The checks of a file for which clients have requested a range past its end; see `growth.ts`. */
 export interface GrowthChecks {
   readonly bucket: TokenBucket;
-  running?: Promise<unknown> | undefined;
+  /** The turn of the newest one. Resolves with true if the check has ended in time. */
+  running?: Promise<boolean | undefined> | undefined;
   /** The last one: its place among the arrivals of requests, and the size that the origin stated. */
   last?: { readonly turn: number; readonly size: number };
   growsUntil?: number;

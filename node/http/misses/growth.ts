@@ -1,5 +1,5 @@
 import type { Key16 } from '../../../protocol/core/ids.ts';
-import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import { atMost, sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import type { Exchange } from '../admission/exchange.ts';
@@ -18,6 +18,8 @@ const CHECKS = { perSecond: 1, burst: 4 };
 const GROWING_COST = 1 / 4;
 /** How long a file counts as growing after its size has changed, real ms. */
 const GROWING_MS = 60_000;
+/** Turns that a request lets expire: the one that it found, and one for its crowd. Then only the rate limits it. */
+const EXPIRED_TURNS_MAX = 2;
 
 export interface GrowthDeps {
   /** Finds the reply to a request again, as if it had just arrived. */
@@ -28,7 +30,8 @@ export interface GrowthDeps {
 
 /**
  * Follows files that grow, such as logs and recordings. A range past the known end is evidence of that, whatever the
- * lifetime is, so the origin is asked: by one request at a time, and at a limited rate.
+ * lifetime is, so the origin is asked: by one request at a time, and at a limited rate. A check may hang, so its turn lasts
+ * one interval of the cache lock at most.
  */
 export class Growth {
   readonly #context: EdgeContext;
@@ -60,6 +63,7 @@ export class Growth {
     const { request, resolved, permit } = exchange;
     const arrival = this.#turns;
     let isCounted = false;
+    let expiredTurns = 0;
     for (let reply = found; ; reply = await this.#deps.find(exchange)) {
       const isGrowing = this.growingSize(resolved.key16) !== undefined;
       const size = this.#unverifiedSize(exchange, reply, isGrowing);
@@ -74,7 +78,7 @@ export class Growth {
       if (isAnswered && last.turn > arrival) return reply;
       const cost = isGrowing ? GROWING_COST : 1;
       const delayMs = bucket.delayMs(clock.monotonic(), cost);
-      if (running) await running;
+      if (running && expiredTurns < EXPIRED_TURNS_MAX) expiredTurns += (await running) ? 0 : 1;
       // For a growing file, the stored end would probably be wrong.
       else if (delayMs > 0 && !isGrowing) return reply;
       else if (delayMs > 0) await sleep(clock, Math.ceil(delayMs));
@@ -104,11 +108,14 @@ export class Growth {
   }
 
   #inTurn(checks: GrowthChecks, cost: number, check: () => Promise<Reply>): Promise<Reply> {
-    checks.bucket.spend(this.#context.deps.clock.monotonic(), cost);
-    const checking = check().finally(() => {
-      checks.running = undefined;
+    const { deps, options } = this.#context;
+    checks.bucket.spend(deps.clock.monotonic(), cost);
+    const checking = check();
+    const ended = Promise.allSettled([checking]).then(() => true);
+    const running = atMost(deps.clock, options.collapseTimeoutMs, ended).finally(() => {
+      if (checks.running === running) checks.running = undefined;
     });
-    checks.running = checking.catch(() => undefined);
+    checks.running = running;
     return checking;
   }
 
@@ -116,7 +123,8 @@ export class Growth {
     const turn = ++this.#turns;
     const reply = await this.#deps.check(exchange, source.stored);
     const size = sizeIn(reply) ?? known;
-    if (!exchange.permit.signal.aborted || size !== known) checks.last = { turn, size };
+    const isNewest = turn > (checks.last?.turn ?? 0);
+    if (isNewest && (!exchange.permit.signal.aborted || size !== known)) checks.last = { turn, size };
     if (size === known) return reply;
     checks.growsUntil = this.#context.deps.clock.monotonic() + GROWING_MS;
     this.#context.threads?.withhold(exchange.resolved.key16, checks.growsUntil);

@@ -110,6 +110,20 @@ describe('A file that grows', () => {
     expect([origin.requests.length, origin.sentBytes]).toEqual([5, 1_000]);
   });
 
+  it('is followed while the checks of other clients hang', async () => {
+    await begin({ options: { collapseTimeoutMs: 100 } });
+    await store(1_000);
+    const hang = Promise.withResolvers<void>();
+    origin.onRequest = () => hang.promise;
+    const hanging = Promise.all([1, 2].map(() => expectRange(1_000, 2_000)));
+    await expect.poll(() => origin.requests).toHaveLength(3);
+    origin.onRequest = () => undefined;
+    growTo(2_000);
+    await expectRange(1_000, 2_000);
+    hang.resolve();
+    await hanging;
+  });
+
   it('is served as stored while the origin fails', async () => {
     await begin();
     await store(1_000);
