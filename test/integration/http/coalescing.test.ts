@@ -1,29 +1,45 @@
 import { randomBytes } from 'node:crypto';
 import type { ServerResponse } from 'node:http';
-import { setTimeout as pause } from 'node:timers/promises';
 import { request } from 'undici';
-import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { manifestOf } from '../../contract/storage/blobs/contract.ts';
 import { begin, digest, end, get, held, origin, slowClient, under } from './fill-fixture.ts';
 
 afterEach(end);
 
+/** Resolves once this many further requests have started or joined a fill. Those with a session only `find` one. */
+async function joined(requests: number, by: 'share' | 'find' = 'share'): Promise<void> {
+  const joining = vi.spyOn(under.edge.fills, by).mockClear();
+  await expect.poll(() => joining.mock.calls.length).toBeGreaterThanOrEqual(requests);
+}
+
+/** Lets the origin answer only once this many further requests wait in fills. */
+function holdFor(requests: number): Promise<void> {
+  const [{ handler }, all] = [origin, joined(requests)];
+  origin.handler = (...args) => all.then(() => handler(...args));
+  return all;
+}
+
+/** No request leaves the lock, however slow the machine is. */
+const PATIENT = { options: { collapseTimeoutMs: 600_000 } };
+
 describe('Request collapsing', () => {
   it('sends one origin request for concurrent misses', async () => {
     const body = randomBytes(3_000_000);
+    const [begun, rest] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
     await begin(async (_message, response) => {
-      await pause(50);
       response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': body.length });
-      for (let at = 0; at < body.length; at += 100_000) {
-        response.write(body.subarray(at, at + 100_000));
-        await pause(2);
-      }
-      response.end();
-    });
+      response.write(body.subarray(0, 2_500_000), () => begun.resolve());
+      await rest.promise;
+      response.end(body.subarray(2_500_000));
+    }, PATIENT);
     const early = Array.from({ length: 30 }, () => get('/a'));
-    await pause(80);
+    await holdFor(30);
+    await begun.promise;
     const late = Array.from({ length: 10 }, () => get('/a'));
     const ranged = get('/a', { range: 'bytes=2000000-2000009' });
+    await joined(11);
+    rest.resolve();
     for (const answer of await Promise.all([...early, ...late])) {
       expect(answer.status).toBe(200);
       expect(digest(answer.bytes)).toBe(digest(body));
@@ -121,7 +137,7 @@ describe('Request collapsing', () => {
     );
     (await request(`${under.url}/a`)).body.on('error', () => undefined).resume();
     const others = Promise.all([own, own, own].map((headers) => get('/a', headers)));
-    await pause(30);
+    await joined(3, 'cookie' in own ? 'find' : 'share');
     if (fault === 'is cut') first?.destroy();
     const trickle = setInterval(() => fault === 'trickles' && first?.write('.'), 20);
     onTestFinished(() => clearInterval(trickle));
@@ -130,17 +146,15 @@ describe('Request collapsing', () => {
   });
 
   it('gives each concurrent request its own variant', async () => {
-    await begin(async (message, response) => {
-      await pause(50);
+    await begin((message, response) => {
       const language = String(message.headers['accept-language']);
       response.writeHead(200, { 'cache-control': 'max-age=60', vary: 'accept-language' });
       response.end(language);
-    });
+    }, PATIENT);
     const languages = ['de', 'en', 'fr', 'de', 'en', 'fr'];
-    const answers = await Promise.all(
-      languages.map((language) => get('/a', { 'accept-language': language })),
-    );
-    expect(answers.map(({ bytes }) => bytes.toString())).toEqual(languages);
+    const answers = Promise.all(languages.map((language) => get('/a', { 'accept-language': language })));
+    await holdFor(languages.length);
+    expect((await answers).map(({ bytes }) => bytes.toString())).toEqual(languages);
     expect(origin.seen.length).toBeLessThanOrEqual(4);
   });
 
@@ -158,14 +172,13 @@ describe('Request collapsing', () => {
   });
 
   it('keeps collapsing after a request with no-store or Authorization', async () => {
-    await begin(async (_message, response) => {
-      await pause(100);
+    await begin((_message, response) => {
       response.writeHead(200, { 'cache-control': 'max-age=60' }).end('x');
-    });
+    }, PATIENT);
     await get('/a', { 'cache-control': 'no-store' });
     await get('/a', { authorization: 'Basic x' });
     expect(held('/a')).toEqual([]);
-    await Promise.all(Array.from({ length: 10 }, () => get('/a')));
+    await Promise.all([holdFor(10), ...Array.from({ length: 10 }, () => get('/a'))]);
     expect(origin.seen).toHaveLength(3);
   });
 
@@ -175,16 +188,16 @@ describe('Request collapsing', () => {
         void response
           .writeHead(200, { 'cache-control': 'max-age=1', etag: '"a"', 'content-length': 1 })
           .end('x'),
+      PATIENT,
     );
     await get('/a');
     await expect.poll(() => held('/a').length).toBe(1);
     under.demand.push(5000);
-    origin.handler = async (_message, response) => {
-      await pause(50);
-      response.writeHead(304, { 'cache-control': 'max-age=60' }).end();
-    };
-    const answers = await Promise.all(Array.from({ length: 20 }, () => get('/a')));
-    expect(answers.every(({ status, bytes }) => status === 200 && bytes.toString() === 'x')).toBe(true);
+    origin.handler = (_message, response) =>
+      void response.writeHead(304, { 'cache-control': 'max-age=60' }).end();
+    const answers = Promise.all(Array.from({ length: 20 }, () => get('/a')));
+    await holdFor(20);
+    for (const { status, bytes } of await answers) expect([status, String(bytes)]).toEqual([200, 'x']);
     expect(origin.seen).toHaveLength(2);
   });
 });

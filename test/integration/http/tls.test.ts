@@ -1,5 +1,6 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
+import type { ServerResponse } from 'node:http';
 import { type ClientHttp2Session, connect } from 'node:http2';
 import { request as ask } from 'node:https';
 import { connect as connectTcp, type Socket } from 'node:net';
@@ -197,8 +198,11 @@ describe('HTTP/2', () => {
 
   it('serves misses, hits, ranges and conditional requests on concurrent streams', async () => {
     const body = Buffer.alloc(400_000, 'content ');
+    const all = Promise.withResolvers<void>();
     origin.handler = async (message, response) => {
-      await new Promise((resolve) => setTimeout(resolve, 30));
+      // The misses of all six URLs are in progress together.
+      if (origin.seen.length === 6) all.resolve();
+      await all.promise;
       const fields = {
         'cache-control': 'public, max-age=60',
         etag: '"a"',
@@ -293,11 +297,12 @@ describe('HTTP/2', () => {
       void response.writeHead(200, { 'cache-control': 'no-store' }).end(Buffer.alloc(2_000_000));
     const stalled = session.request({ ':path': '/a', ':authority': 'www.example' });
     await once(stalled, 'response');
-    // Without backpressure, the edge would buffer the complete body and report the request in this time.
-    await new Promise((resolve) => setTimeout(resolve, 500));
-    expect(under.observations).toHaveLength(0);
+    // Without backpressure, the edge would buffer the complete body and report it before two later ones.
+    for (const _ of [1, 2]) await (await request(`${under.url}/b`)).body.bytes();
+    await expect.poll(() => under.observations.length).toBeGreaterThanOrEqual(2);
+    expect(under.observations).toHaveLength(2);
     await once(stalled.resume(), 'end');
-    await expect.poll(() => under.observations[0]?.bytes).toBe(2_000_000);
+    await expect.poll(() => under.observations[2]?.bytes).toBe(2_000_000);
   });
 
   it('joins split cookies, forwards bodies and rejects invalid requests', async () => {
@@ -318,18 +323,23 @@ describe('HTTP/2', () => {
   });
 
   it('survives a cancelled stream and aborts a stream when the origin disconnects', async () => {
-    origin.handler = async (_message, response) => {
+    const unfinished: ServerResponse[] = [];
+    origin.handler = (_message, response) => {
       response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': 3_000_000 });
       response.write(Buffer.alloc(100_000));
-      await new Promise((resolve) => setTimeout(resolve, 50));
-      response.destroy();
+      unfinished.push(response);
     };
     const leaving = session.request({ ':path': '/a', ':authority': 'www.example' });
     leaving.on('error', () => undefined);
     leaving.once('data', () => leaving.close(8));
     await new Promise((resolve) => leaving.once('close', resolve));
-    const cut = await get2('/b').catch((error: Error) => error);
-    expect(cut instanceof Error || cut.body.length < 3_000_000).toBe(true);
+    const cut = session.request({ ':path': '/b', ':authority': 'www.example' });
+    cut.on('error', () => undefined);
+    cut.once('data', () => {
+      for (const response of unfinished) response.destroy();
+    });
+    await new Promise((resolve) => cut.once('close', resolve));
+    expect(cut.rstCode).toBeGreaterThan(0);
     expect(under.blobs.usage().contents).toBe(0);
     origin.handler = (_message, response) =>
       void response.writeHead(200, { 'cache-control': 'max-age=60' }).end('ok');
