@@ -4,6 +4,7 @@ import { openDirectory } from '../../../node/storage/disk.ts';
 import { DiskSet } from '../../../node/storage/disks/disk-set.ts';
 import { SegmentStore } from '../../../node/storage/segments/store.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { usePolicy } from '../../support/entry-policy.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 
@@ -28,7 +29,7 @@ export async function openTestStore(directory: string): Promise<SegmentStore> {
     metrics: new CountingMetrics(),
     secret: new Uint8Array(32),
     capacity: 10_000,
-    random: { float: Math.random, uint32: () => Math.floor(Math.random() * 2 ** 32) },
+    random: seededRandom(1),
     disks: new DiskSet([6 * 2 ** 20]),
     policy: usePolicy,
   });

@@ -8,12 +8,15 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { IS_LONG } from '../../support/programs.ts';
+import { SEED } from '../../support/seed.ts';
 import { bodyOf, keyOf, openTestStore } from './segment-keys.ts';
 
 const ROUNDS = IS_LONG ? 100 : 4;
 const CHANGES_PER_ROUND = 2_000;
 
+const random = seededRandom(SEED);
 let directory: string;
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'presage-segments-'));
@@ -25,12 +28,13 @@ async function killWriter(data: string, version: number): Promise<string[]> {
   const program = fileURLToPath(new URL('./segment-writer.ts', import.meta.url));
   const journal = join(directory, 'journal');
   await rm(journal, { force: true });
-  const child = spawn(process.execPath, [program, data, journal, String(version)], { stdio: 'inherit' });
+  const child = spawn(process.execPath, [program, data, journal, String(version), String(random.uint32())], {
+    stdio: 'inherit',
+  });
   const lines = async () => (existsSync(journal) ? (await readFile(journal, 'utf8')).split('\n') : []);
-  const enough = CHANGES_PER_ROUND * (1 + Math.random());
-  const deadline = Date.now() + 60_000;
-  while ((await lines()).length < enough && Date.now() < deadline) await pause(20);
-  child.kill('SIGKILL');
+  const enough = CHANGES_PER_ROUND * (1 + random.float());
+  while ((await lines()).length < enough && child.exitCode === null) await pause(20);
+  expect(child.kill('SIGKILL'), 'the writer is still running').toBe(true);
   await once(child, 'close');
   return (await lines()).slice(0, -1);
 }

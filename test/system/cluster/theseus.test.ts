@@ -8,7 +8,9 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { type Daemon, http, PRESAGE, scratch, startDaemon, until } from '../../e2e/daemon.ts';
+import { SEED } from '../../support/seed.ts';
 
 const NAMES = ['a', 'b', 'c'];
 const PAGES = 20;
@@ -36,7 +38,8 @@ it('a cluster outlives all of its machines, twice', { timeout: 1_800_000 }, asyn
     origin.close();
   });
   const peers = () => [...living.values()].map(({ ready }) => ready.p2p ?? '');
-  const any = () => [...living][Math.floor(Math.random() * living.size)]!;
+  const random = seededRandom(SEED);
+  const any = () => [...living][Math.floor(random.float() * living.size)]!;
 
   let version = 0;
   const sign = async () => {
@@ -100,7 +103,7 @@ it('a cluster outlives all of its machines, twice', { timeout: 1_800_000 }, asyn
   const repeat = async (pauseMs: number, act: (pop: Daemon, page: number) => Promise<void>) => {
     while (isRunning) {
       const [name, pop] = any();
-      await act(pop, Math.floor(Math.random() * PAGES)).catch((error: unknown) => {
+      await act(pop, Math.floor(random.float() * PAGES)).catch((error: unknown) => {
         if (isRunning && living.get(name) === pop) faults.push(`${name}: ${String(error)}`);
       });
       await pause(pauseMs);

@@ -3,6 +3,8 @@ import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { SEED } from '../../support/seed.ts';
 
 const MAIN = join(import.meta.dirname, '../../../node/presage.ts');
 
@@ -55,6 +57,7 @@ export async function killRepeatedly(
   flags: readonly string[],
   { kills, largeMs }: { kills: number; largeMs: number },
 ): Promise<string[]> {
+  const random = seededRandom(SEED);
   const early = Math.floor(kills / 4);
   const files = sampledFiles(dataDir);
   const messages: string[] = [];
@@ -64,11 +67,11 @@ export async function killRepeatedly(
       await daemon.until(() => daemon.log.includes(STARTED));
       if (kill < early) {
         await daemon.until(() => daemon.log.includes('large files') || daemon.log.includes(RESPONSES_DONE));
-        await sleep((Math.random() * largeMs) / early);
+        await sleep((random.float() * largeMs) / early);
       } else {
         const left = 1 - (0.9 * (kill - early + 1)) / (kills - early);
         await daemon.until(() => sampledFiles(dataDir) <= left * files);
-        await sleep(Math.random() * 30);
+        await sleep(random.float() * 30);
       }
     } finally {
       await daemon.kill();
