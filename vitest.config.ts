@@ -89,7 +89,8 @@ export default defineConfig({
       // These get a process each.
       project('isolated', 180_000, true, { include: ISOLATED }),
       project('heavy', 180_000, true, { include: HEAVY }),
-      project('sim', 240_000),
+      // Simulations only compute, so they take as many times longer as there are processes per core.
+      project('sim', 900_000),
       project('e2e', 300_000),
       project('compat', 180_000),
       project('system', 600_000, true, { exclude: RELEASE_ONLY }),

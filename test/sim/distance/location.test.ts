@@ -35,7 +35,7 @@ function holds(pop: number, path: string): boolean {
   return store.replicas.catalogue.has(key16Of((STALE_HOST + path) as ResourceKey, secret));
 }
 
-describe('A location', { timeout: 120_000 }, () => {
+describe('A location', () => {
   it('holds twice the files of one machine although clients use only one, and keeps a hot file there', async () => {
     await start();
     const paths = filesOf(40, 200_000);

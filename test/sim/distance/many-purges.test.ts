@@ -175,7 +175,7 @@ describe('A forgotten purge', () => {
   });
 });
 
-describe.runIf(IS_LONG)('Many purges', { timeout: 280_000 }, () => {
+describe.runIf(IS_LONG)('Many purges', () => {
   async function purgeUrls(count: number): Promise<void> {
     for (let done = 0; done < count; done += 128)
       await purge(

@@ -389,24 +389,18 @@ describe('Many writes', () => {
     expect(await read(NEIGHBOR, '/other', ...paths)).toEqual(['v1', ...current(paths)]);
   });
 
-  it.runIf(IS_LONG)(
-    'to 4,000 files and as many beacons cause no purge of the site',
-    { timeout: 120_000 },
-    async () => {
-      await start();
-      const parts = numbered(16, '/part').map((folder) => numbered(250, `${folder}/`));
-      for (const paths of parts) await store(NEIGHBOR, '/other', ...paths);
-      for (const paths of parts)
-        await finish(
-          Promise.all(
-            paths.flatMap((path) => [begin(FAR, 'PUT', path), begin(FAR, 'POST', `/beacon${path}`)]),
-          ),
-        );
-      await cluster.wait(20_000);
-      for (const paths of parts)
-        expect(await read(NEIGHBOR, '/other', ...paths)).toEqual(['v1', ...current(paths)]);
-    },
-  );
+  it.runIf(IS_LONG)('to 4,000 files and as many beacons cause no purge of the site', async () => {
+    await start();
+    const parts = numbered(16, '/part').map((folder) => numbered(250, `${folder}/`));
+    for (const paths of parts) await store(NEIGHBOR, '/other', ...paths);
+    for (const paths of parts)
+      await finish(
+        Promise.all(paths.flatMap((path) => [begin(FAR, 'PUT', path), begin(FAR, 'POST', `/beacon${path}`)])),
+      );
+    await cluster.wait(20_000);
+    for (const paths of parts)
+      expect(await read(NEIGHBOR, '/other', ...paths)).toEqual(['v1', ...current(paths)]);
+  });
 
   it('to folders end in one soft purge of the site, and then wait', async () => {
     await start();

@@ -318,7 +318,7 @@ beforeAll(async () => {
   for (const pop of [LATE, LATE_EXCLUDED]) await cluster.add(pop, 12_000);
   await open(LATE, LATE_EXCLUDED);
   await ask(LATE_EXCLUDED);
-}, 120_000);
+});
 
 afterAll(() => {
   for (const close of closers) close();
