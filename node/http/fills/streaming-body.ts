@@ -219,6 +219,7 @@ export class StreamingBody implements Follower {
       while (reader.at < end) {
         if (reader.at < this.#from && reader.at >= (this.#spooled?.length ?? 0)) {
           this.hurry();
+          if (hasChoice && !(await this.arrived()) && this.isStalled) throw STALLED;
           const hash = await this.#stored.promise;
           if (hash === undefined)
             throw this.#failure ?? new PresageError('CONTENT_MISSING', 'the start of the body was not kept');
