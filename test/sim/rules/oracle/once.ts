@@ -160,7 +160,10 @@ function whyUninvited(arrival: Arrival, evidence: Evidence): string | undefined 
     one.response?.status === 200;
   const proofs = earlier.filter((one) => isProof(one) && one.at > (useful?.at ?? 0));
   if (useful) {
-    const hasLearned = proofs.some((one) => !('cookie' in one.request.headers));
+    // A cookie or an unknown header may be the reason for a private response.
+    const hasLearned = proofs.some(
+      ({ request: { headers } }) => !(headers.cookie ?? headers['x-app-version']),
+    );
     return hasLearned ? 'Presage requested a URL whose last response could not be reused' : undefined;
   }
   const { arrivals, settings } = evidence.history;
