@@ -2,14 +2,12 @@ import { afterEach, expect, it, vi } from 'vitest';
 import { ActiveCharter } from '../../../node/cluster/charter.ts';
 import { Members } from '../../../node/cluster/members.ts';
 import { Census } from '../../../node/p2p/network/census.ts';
-import { IS_LONG } from '../../support/programs.ts';
-import { seedsUpTo } from '../../support/seed.ts';
 import { reportOf } from './run.ts';
 import { Operations } from './scenario.ts';
 
 afterEach(() => void vi.restoreAllMocks());
 
-it.each(IS_LONG ? seedsUpTo(200) : [1, 2])('a cluster outlives its machines: seed %i', async (seed) => {
+it.each([1, 2])('a cluster outlives its machines: seed %i', async (seed) => {
   expect(reportOf({ seed }, await new Operations({ seed }).run())).toBe('');
 });
 

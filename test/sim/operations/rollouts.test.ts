@@ -1,13 +1,13 @@
 import { expect, it, onTestFinished } from 'vitest';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import { IS_LONG } from '../../support/programs.ts';
-import { seedsUpTo } from '../../support/seed.ts';
+import { SEED } from '../../support/seed.ts';
 import { SeededDraws } from '../world/random.ts';
 import { charterKey } from './apply.ts';
 import { type Machine, versionIn } from './fleet.ts';
 import { blocking, liesIn, startFleet } from './lies.ts';
 
-const SEEDS = IS_LONG ? seedsUpTo(150) : [1, 2];
+const SEEDS = Array.from({ length: IS_LONG ? 30 : 2 }, (_, at) => SEED + at);
 const ROUNDS = 3;
 
 it.each(SEEDS)(

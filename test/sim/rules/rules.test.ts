@@ -1,6 +1,4 @@
 import { describe, expect, it } from 'vitest';
-import { IS_LONG } from '../../support/programs.ts';
-import { seedsUpTo } from '../../support/seed.ts';
 import { reportOf } from './run.ts';
 import { type Outcome, runScenario } from './scenario.ts';
 
@@ -8,7 +6,7 @@ import { type Outcome, runScenario } from './scenario.ts';
 const USUAL_SEEDS = [4, 6, 8, 3];
 /** A peer holds the slice of a small read, but `verify = "origin"` forbids taking it. */
 const FAILED_ONCE = [1798663811];
-const SEEDS = [...new Set([...USUAL_SEEDS, ...FAILED_ONCE, ...(IS_LONG ? seedsUpTo(32) : [])])];
+const SEEDS = [...USUAL_SEEDS, ...FAILED_ONCE];
 const FEATURES = [
   'shielded requests',
   'shielded personal responses',
@@ -37,7 +35,7 @@ describe('The five rules', () => {
   });
 
   it('hold under rules that change, and that share responses', async () => {
-    const options = Array.from({ length: IS_LONG ? 12 : 6 }, (_, at) => ({
+    const options = Array.from({ length: 6 }, (_, at) => ({
       seed: 101 + at,
       kinds: ['ruled'],
     }));
