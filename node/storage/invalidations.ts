@@ -1,4 +1,4 @@
-import type { Invalidations } from '../../protocol/core/replica.ts';
+import type { Invalidations } from '../../protocol/purge/invalidation/scopes.ts';
 import { HeldReplica } from '../../protocol/replication/catalogue/held-replica.ts';
 import type { Store } from './storage.ts';
 
@@ -11,15 +11,14 @@ export const invalidationsOf = ({
   trust,
   notices,
 }: Parts): Invalidations => ({
-  scopesOf: (replica) =>
-    (replica instanceof HeldReplica && replica.handle.site === purges.hashesOf(replica.site)
+  handleOf: (replica) =>
+    replica instanceof HeldReplica && replica.handle.site === purges.hashesOf(replica.site)
       ? replica.handle
-      : purges.handle(replica)
-    ).scopes,
-  watch(listener, changed = listener) {
+      : purges.handle(replica),
+  watch(purged, changed) {
     catalogue.onChange = changed;
-    purges.onApply = ({ kind, scope }) => listener(kind === 'prefix' ? undefined : scope);
-    trust.onUpdate = listener;
-    notices.onPartition = listener;
+    purges.onApply = purged;
+    trust.onUpdate = purged;
+    notices.onPartition = purged;
   },
 });

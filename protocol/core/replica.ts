@@ -173,17 +173,6 @@ export interface FetchTicket {
  */
 export type Validity = 'valid' | 'stale' | 'gone';
 
-/** The changes after which a cached copy of a valid replica must no longer be served. */
-export interface Invalidations {
-  /** Returns the scopes whose changes affect a replica: its key16, and the hashes of its surrogate keys. */
-  scopesOf(replica: Replica): readonly string[];
-  /**
-   * Sets the listeners, which are called during each change. Without a scope, all replicas are affected. `changed` gets at
-   * least the tag of a resource that was stored, deleted or outdated. By default, `listener` does.
-   */
-  watch(listener: (scope?: string) => void, changed?: (key: string) => void): void;
-}
-
 /** The catalogue as the HTTP edge and the replicator use it. Synchronous methods never touch the disk. */
 export interface ReplicaIndex {
   /** Whether a variant of a resource may be stored, in memory or on disk. */

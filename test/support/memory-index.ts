@@ -2,12 +2,12 @@ import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../protocol
 import {
   type FetchedResponse,
   type FetchTicket,
-  type Invalidations,
   type Replica,
   type ReplicaIndex,
   SHARING_RULES,
   type Validity,
 } from '../../protocol/core/replica.ts';
+import type { Invalidations, PurgeHandle } from '../../protocol/purge/invalidation/scopes.ts';
 import { freshen } from '../../protocol/replication/catalogue/change.ts';
 
 /**
@@ -24,12 +24,12 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
   #counter = 0;
   #invalidated: (scope: string) => void = () => undefined;
 
-  scopesOf({ key16 }: Replica): string[] {
-    return [key16];
+  handleOf({ key, key16 }: Replica): PurgeHandle {
+    return { key, site: undefined, scopes: [key16] };
   }
 
-  watch(listener: (scope: string) => void): void {
-    this.#invalidated = listener;
+  watch(purged: Parameters<Invalidations['watch']>[0]): void {
+    this.#invalidated = (scope) => purged({ kind: 'url', site: '', scope, length: 0 });
   }
 
   has(key16: Key16): boolean {

@@ -2,8 +2,9 @@ import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { type SharedEntries, tagOf } from '../../../protocol/core/ports/entries.ts';
-import type { Invalidations, Replica } from '../../../protocol/core/replica.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
+import type { Invalidations } from '../../../protocol/purge/invalidation/scopes.ts';
 import { variantHash, variantId } from '../../../protocol/replication/catalogue/versions.ts';
 import type { ResolvedRequest } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -51,7 +52,7 @@ export class Publisher {
     );
     if (isShadowed || followsSidecar || index.validity(replica) !== 'valid') return undefined;
     // No `await` since the check of the validity, or the snapshot could include a purge of this replica.
-    return changes.snapshot(invalidations.scopesOf(replica), replica.key16);
+    return changes.snapshotOf(invalidations.handleOf(replica), replica.key16);
   }
 
   stored(stored: StoredResponse): void {

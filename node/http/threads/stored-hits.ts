@@ -100,7 +100,7 @@ export class StoredHits {
     const found = await view.read(key16);
     const hasParticular = found.some(({ replica }) => isParticular(replica.variant));
     return found.map(({ replica, place }) => {
-      const snapshot = changes.snapshot(handleOf(replica, this.#scopes.get(site), self).scopes, key16);
+      const snapshot = changes.snapshotOf(handleOf(replica, this.#scopes.get(site), self), key16);
       return Object.assign(replica, {
         encoded: {},
         snapshot,

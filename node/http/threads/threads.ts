@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import type { SharedEntries } from '../../../protocol/core/ports/entries.ts';
 import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
-import type { Invalidations } from '../../../protocol/core/replica.ts';
+import type { Invalidations } from '../../../protocol/purge/invalidation/scopes.ts';
 import type { ListenerSpec } from '../../config/listeners.ts';
 import { formsMemory, SharedForms } from '../delivery/shared-forms.ts';
 import type { EdgeCore } from '../edge.ts';
@@ -88,7 +88,7 @@ export class HttpThreads implements ListenerGroup {
     });
     edge.context.threads = publisher;
     invalidations.watch(
-      (scope) => changes.increment(scope),
+      (target) => changes.increment(target),
       (key) => publisher.expired(key),
     );
     declareRelayLimits(deps.metrics, settings);

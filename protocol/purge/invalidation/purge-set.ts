@@ -17,7 +17,14 @@ import {
   type PurgeNotice,
   type PurgeTarget,
 } from './purge.ts';
-import { handleOf, type Purgeable, type PurgeHandle, type PurgeScope, SiteScopes } from './scopes.ts';
+import {
+  handleOf,
+  type Purgeable,
+  type PurgeHandle,
+  type PurgeScope,
+  prefixScopes,
+  SiteScopes,
+} from './scopes.ts';
 import { type Write, Writes } from './writes.ts';
 
 // The purge fence. Deleting content on a purge is not enough: the old version may be in flight from the origin, or come
@@ -641,9 +648,7 @@ export class PurgeSet implements NoticeKind<Purge> {
     for (const [length, { last }] of site.prefixLengths) {
       if (last <= since || length > handle.key.length) continue;
       this.#prefixHashes += 1;
-      scopes.push(handle.site.prefix(handle.key.slice(0, length)));
-      if (handle.plain && length <= handle.plain.length)
-        scopes.push(handle.site.prefix(handle.plain.slice(0, length)));
+      scopes.push(...prefixScopes(handle, length));
     }
     return scopes;
   }

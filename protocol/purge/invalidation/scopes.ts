@@ -127,3 +127,19 @@ export function handleOf(resource: Purgeable, site: SiteScopes | undefined, self
   const file = key16Of(name, site.secret);
   return { key, plain, site, scopes: [key16, file, ...others], slice: { file, index: slice.index } };
 }
+
+/** Returns the scopes of the purges with a prefix of this length that match a resource, in any spelling. */
+export const prefixScopes = ({ key, plain, site }: PurgeHandle, length: number): string[] =>
+  [key, plain].flatMap((text) =>
+    site && text && length <= text.length ? site.prefix(text.slice(0, length)) : [],
+  );
+
+/** The changes after which a cached copy of a valid replica must no longer be served. */
+export interface Invalidations {
+  handleOf(replica: Replica): PurgeHandle;
+  /**
+   * Sets the listeners, which are called during each change. Without a target, all replicas are affected. `changed` gets at
+   * least the tag of a resource that was stored, deleted or outdated.
+   */
+  watch(purged: (target?: PurgeTarget) => void, changed: (key: string) => void): void;
+}

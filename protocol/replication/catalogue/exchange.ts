@@ -19,8 +19,11 @@ const LAST_REMINDER_MS = 64_000;
 const PEERS_PER_TICK = 2;
 /** Number of replicas that one step checks after a purge by surrogate key or prefix. */
 const SWEEP_REPLICAS = 200;
-/** Sweeps that may begin. They only free memory and tell the peers, so a stream of purges must not keep them running. */
-const SWEEPS: Rate = { perSecond: 0.2, burst: 16 };
+/**
+ * Replicas that sweeps may check. Sweeps only free memory and tell the peers, so a stream of purges must not keep them
+ * running. The purges that arrive while this budget is spent share one sweep.
+ */
+const SWEPT: Rate = { perSecond: 2_000, burst: 2_000 };
 /** Maximum calls in one synchronization with a peer. The 4,096 shards never need more pages. */
 const MAX_CALLS = 5_000;
 /** Rate at which one peer may make stored replicas outdated. Each costs a request to the origin. */
@@ -75,7 +78,7 @@ export class CatalogueExchange {
   /** Whether a purge has arrived since the last sweep began. */
   #needsSweep = false;
   #isSweeping = false;
-  readonly #sweeps = new TokenBucket(SWEEPS, 0);
+  readonly #swept = new TokenBucket(SWEPT, 0);
   #nextPeer = 0;
 
   constructor(catalogue: Catalogue, connected: () => readonly PopId[], isAllowed: IsAllowed) {
@@ -125,7 +128,8 @@ export class CatalogueExchange {
   }
 
   #continueSweep(now: Moment): void {
-    if (!this.#sweep && this.#needsSweep && this.#sweeps.take(now.real)) {
+    if (!this.#sweep && this.#needsSweep && this.#swept.available(now.real) > 0) {
+      this.#swept.spend(now.real, this.#catalogue.inventory.size);
       this.#needsSweep = false;
       this.#sweep = this.#catalogue.inventory[Symbol.iterator]();
     }

@@ -81,6 +81,8 @@ describe('What the main thread shares', () => {
   const KEY = 'a'.repeat(32) as Key16;
   const replica = { receivedAt: 1.8e12, content: 'b'.repeat(64) as BlobHash };
 
+  const targetOf = (scope: string) => ({ kind: 'tag', site: '', scope, length: 0 }) as const;
+
   it.each([KEY, 'tag', undefined])(
     'has another seal after a purge of %s, and for another response',
     (scope) => {
@@ -88,11 +90,11 @@ describe('What the main thread shares', () => {
       const thread = new ChangeCounters(changes.memory);
       const snapshot = changes.snapshot([KEY, 'tag'], KEY);
       const seal = changes.sealOf(replica, snapshot);
-      changes.increment('other');
+      changes.increment(targetOf('other'));
       expect(thread.sealOf(replica, snapshot)).toBe(seal);
       expect(thread.sealOf({ ...replica, receivedAt: 1 }, snapshot)).not.toBe(seal);
       expect(thread.sealOf(replica, thread.snapshot([KEY], KEY))).not.toBe(seal);
-      changes.increment(scope);
+      changes.increment(scope === undefined ? scope : targetOf(scope));
       expect(thread.sealOf(replica, snapshot)).not.toBe(seal);
     },
   );

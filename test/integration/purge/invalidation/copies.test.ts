@@ -23,6 +23,7 @@ const CHANGES: readonly [name: string, isCurrent: boolean, (pop: Pop, replica: R
   ['purge of its URL', false, (pop, { key }) => pop.purge(url(key), { soft: true })],
   ['purge of its tag', false, (pop) => pop.purge(tag('news'), { soft: true })],
   ['purge of a prefix', false, (pop) => pop.purge(prefix('a.example/'), { soft: true })],
+  ['purge of another prefix', true, (pop) => pop.purge(prefix('b.example/'))],
   ['new response', false, (pop, replica) => pop.fetchedSmall(replica, 'new')],
   ['newer version at a peer', false, learnNewerVersion],
   ['deletion', false, (pop, { key16, variant }) => pop.replicas.drop(key16, variant)],
@@ -35,12 +36,15 @@ it('invalidates the copies in HTTP threads with each change that affects their r
     const pop = await openPop(1, { directory, metrics: recorder(), network: standaloneNetwork, alone: true });
     const invalidations = invalidationsOf(pop);
     const counters = new ChangeCounters();
-    invalidations.watch((scope) => counters.increment(scope));
+    invalidations.watch(
+      (target) => counters.increment(target),
+      (key) => counters.change(key),
+    );
     for (const [at, [name, isCurrent, change]] of CHANGES.entries()) {
       const key = `a.example/${at}` as ResourceKey;
       const resource = { key, key16: key16Of(key, secretOf(SITE)!), site: SITE, tags: ['news'] };
       const replica = (await pop.fetchedSmall(resource, 'old'))!;
-      const snapshot = counters.snapshot(invalidations.scopesOf(replica));
+      const snapshot = counters.snapshotOf(invalidations.handleOf(replica), replica.key16);
       await change(pop, replica);
       expect.soft(counters.isCurrent(snapshot), name).toBe(isCurrent);
     }
