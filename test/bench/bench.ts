@@ -29,6 +29,7 @@ interface BenchModule {
 /** Benchmarks by name, loaded on demand. */
 const BENCHES: Record<string, () => Promise<BenchModule>> = {
   agree: () => import('./agree/agree.ts'),
+  bystander: () => import('./bystander/bystander.ts'),
   dns: () => import('./dns/dns.ts'),
   forecast: () => import('./forecast/forecast.ts'),
   foresight: () => import('./foresight.ts'),

@@ -84,7 +84,7 @@ export async function startPresage(
 export async function startNginx(
   directory: string,
   origins: string | readonly string[],
-  nginx = 'nginx',
+  { nginx = 'nginx', core = 0, http = '' }: { nginx?: string; core?: 0 | 1; http?: string } = {},
 ): Promise<Served & { secure: string }> {
   const [port, securePort] = [await freePort(), await freePort()];
   const { certificate, key } = await certificates(directory);
@@ -93,7 +93,7 @@ export async function startNginx(
   await writeFile(
     file,
     `worker_rlimit_nofile 16384;${nginxConfig(`
-  tcp_nopush on;
+  tcp_nopush on; ${http}
   proxy_cache_path ${directory}/cache levels=1:2 keys_zone=bench:64m max_size=10g inactive=1d use_temp_path=off;
   open_file_cache max=10000;
   upstream origin { ${upstreams.join(' ')} keepalive 128; keepalive_requests 1000000000; }
@@ -118,7 +118,7 @@ export async function startNginx(
     }
   }`)}`,
   );
-  const child = start([nginx, '-c', file, '-p', directory, '-e', join(directory, 'nginx.log')]);
+  const child = start([nginx, '-c', file, '-p', directory, '-e', join(directory, 'nginx.log')], core);
   const url = (scheme: string, at: number) => `${scheme}://127.0.0.1:${at}`;
   return { process: child, url: url('http', port), secure: url('https', securePort) };
 }

@@ -101,7 +101,7 @@ async function withNginx(
     for (const name of programs) {
       const own = join(directory, `nginx-${lanes.length}`);
       await mkdir(own);
-      const nginx = await startNginx(own, origin, name);
+      const nginx = await startNginx(own, origin, { nginx: name });
       lanes.push({ name, server: protocol === 'plain' ? nginx : { ...nginx, url: nginx.secure } });
     }
     await use(lanes);

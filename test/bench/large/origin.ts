@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { createServer } from 'node:http';
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { Readable } from 'node:stream';
 
@@ -21,26 +21,31 @@ function* bodyOf(path: string, start: number, end: number): Generator<Buffer> {
   }
 }
 
+/** Sends the file that `pathOf` has named, or a range of it. Returns its body. */
+export function sendFile({ url = '', headers }: IncomingMessage, response: ServerResponse): Readable {
+  const size = Number(url.split('/')[1]) || 0;
+  const range = /^bytes=(\d+)-(\d*)$/.exec(headers.range ?? '');
+  const [start, end] = range ? [Number(range[1]), Math.min(size, Number(range[2] || size) + 1)] : [0, size];
+  response.writeHead(range ? 206 : 200, {
+    'cache-control': 'public, max-age=86400',
+    etag: `"${url}"`,
+    'accept-ranges': 'bytes',
+    'content-type': 'application/octet-stream',
+    'content-length': end - start,
+    ...(range && { 'content-range': `bytes ${start}-${end - 1}/${size}` }),
+  });
+  const body = Readable.from(bodyOf(url, start, end), { objectMode: false });
+  body.pipe(response);
+  return body;
+}
+
 /** Serves files of any size, and their ranges. */
 export class LargeOrigin {
   /** Bytes of all bodies so far. */
   bytes = 0;
-  readonly #server = createServer(({ url = '', headers }, response) => {
-    const size = Number(url.split('/')[1]) || 0;
-    const range = /^bytes=(\d+)-(\d*)$/.exec(headers.range ?? '');
-    const [start, end] = range ? [Number(range[1]), Math.min(size, Number(range[2] || size) + 1)] : [0, size];
-    response.writeHead(range ? 206 : 200, {
-      'cache-control': 'public, max-age=86400',
-      etag: `"${url}"`,
-      'accept-ranges': 'bytes',
-      'content-type': 'application/octet-stream',
-      'content-length': end - start,
-      ...(range && { 'content-range': `bytes ${start}-${end - 1}/${size}` }),
-    });
-    Readable.from(bodyOf(url, start, end), { objectMode: false })
-      .on('data', ({ length }) => (this.bytes += length))
-      .pipe(response);
-  });
+  readonly #server = createServer((request, response) =>
+    sendFile(request, response).on('data', ({ length }) => (this.bytes += length)),
+  );
 
   /** Returns the URL. */
   async listen(): Promise<string> {
