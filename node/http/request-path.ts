@@ -1,5 +1,6 @@
 import type { Admission, AdmissionVerdict, Arrived, Refusal } from './admission/admission.ts';
 import { type Admitted, type Exchange, takesHints } from './admission/exchange.ts';
+import { FLOODED } from './admission/fetch-queue.ts';
 import type { Cache, Found } from './cache/cache.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { PendingLease } from './cache/lease-issuer.ts';
@@ -98,7 +99,10 @@ async function choose(parts: Parts, exchange: OpenExchange): Promise<Reply> {
   const limited = request.rate && replyAboveRate(request.rate);
   if (limited) return limited;
   if (takesHints(exchange)) await hints.send(exchange);
-  if (exchange.bypass) return proxy.forward(exchange);
+  if (exchange.bypass) {
+    await turnToFetch(parts, exchange);
+    return proxy.forward(exchange);
+  }
   return request.needsForwardAuth
     ? authorizer.guard(exchange, () => read(parts, exchange))
     : read(parts, exchange);
@@ -119,9 +123,26 @@ async function read(parts: Parts, exchange: OpenExchange): Promise<Reply> {
   return checks.sampled(exchange, hit, exchange.startedAt);
 }
 
-async function lookUp({ cache, confirmations }: Parts, exchange: Exchange): Promise<Found> {
-  const found = await cache.lookUp(exchange);
+/** A miss may have to wait for its turn, and is then looked up again. Joining a fill needs no turn. */
+async function lookUp(parts: Parts, exchange: Exchange): Promise<Found> {
+  const { cache, confirmations, misses } = parts;
+  let found = await cache.lookUp(exchange);
+  const turn =
+    !found.reply &&
+    !misses.isFilling(exchange.resolved) &&
+    turnToFetch(parts, exchange, found.stale !== undefined);
+  if (turn) found = await turn.then(() => cache.lookUp(exchange));
   return found.stale?.validity === 'unconfirmed' ? confirmations.resolve(exchange, found.stale) : found;
+}
+
+/** Throws `HTTP_OVERLOADED` during a flood, unless the response `isStored` and only needs its revalidation. */
+function turnToFetch(
+  { exchanges: { quotas } }: Parts,
+  { client, permit }: Exchange,
+  isStored = false,
+): Promise<void> | undefined {
+  if (!isStored && quotas.isFlooded(client)) throw FLOODED;
+  return quotas.fetches.turn()?.then(() => permit.signal.throwIfAborted());
 }
 
 /** Gives a reply all the bytes that its request wants: those of a file that has grown, and those of its slices. */

@@ -87,6 +87,7 @@ describe.skipIf(process.platform !== 'linux')('A daemon with two HTTP threads', 
     const relayed = async () => (await states())[1]?.relayed ?? 0;
     await read(second, '/site');
     const before = await relayed();
+    for (const other of ['/o/', '/other/']) await daemon.rpc('purge', { prefix: url + other });
     for (const path of Object.keys(changes).flatMap(pathsOf)) await read(second, path);
     // Two resources may share a counter of changes, which costs a request to the main thread.
     expect((await relayed()) - before).toBeLessThan(3);

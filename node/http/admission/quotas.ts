@@ -3,12 +3,12 @@ import { type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import { highest } from '../../../protocol/core/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
-import type { World } from '../../../protocol/core/ports/world.ts';
 import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import type { Memory } from '../../platform/memory.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';
 import type { Client } from './client.ts';
+import { FetchQueue, type FetchQueueDeps } from './fetch-queue.ts';
 import { RuleRates, type SharedRates } from './rule-rates.ts';
 import { Turns } from './turns.ts';
 
@@ -33,6 +33,8 @@ const REQUEST_BYTES_MAX = 1024 * 1024;
 const REQUEST_BYTES_USUAL = 256 * 1024;
 /** Size up to which a response never pauses for memory or for its turn, bytes. */
 const SMALL_BYTES = 64 * 1024;
+/** Bytes of large downloads in one turn of the event loop. They keep 25 MB/s. */
+const TURN_BYTES = { least: 64 * 1024, perMs: 25_000, most: 4 * 1024 * 1024 };
 /** Requests in flight that are accepted however short memory is, including one each for many networks. */
 const GUARANTEED = { perNetwork: 4, total: 32, networks: 128 };
 /** Delay of a rejection, real ms, and the maximum number of delayed ones. */
@@ -85,6 +87,8 @@ export type Bucket = Pick<TokenBucket, 'available' | 'used' | 'take' | 'spend' |
 export interface SharedQuotas {
   readonly requests: SharedCounts;
   readonly rates?: SharedRates;
+  /** See `FetchQueue.standing`. */
+  readonly standing?: Int32Array;
   bucketOf(name: string, rate: Rate, now: number): Bucket;
 }
 
@@ -94,15 +98,13 @@ const OWN_QUOTAS: SharedQuotas = {
 };
 
 type RateName = 'misses' | 'bandwidth';
-export type QuotaDeps = Pick<World, 'clock' | 'metrics'> & {
-  readonly memory?: Memory;
-  readonly yieldTurn?: () => Promise<void>;
-};
+export type QuotaDeps = FetchQueueDeps & { readonly memory?: Memory };
 
 /** Limits the requests that cannot be served from memory, for each client network. */
 export class Quotas {
   /** The limits that rules set. They apply to hits too. */
   readonly rates: RuleRates;
+  readonly fetches: FetchQueue;
   readonly #deps: QuotaDeps;
   readonly #limits: Readonly<Record<keyof QuotaOptions, Limit>>;
   readonly #inFlight = new Map<string, number>();
@@ -122,7 +124,8 @@ export class Quotas {
       });
     this.#deps = deps;
     this.rates = new RuleRates(clock);
-    this.#turns = deps.yieldTurn && new Turns(clock, deps.yieldTurn);
+    this.#turns = deps.yieldTurn && new Turns(clock, deps.yieldTurn, TURN_BYTES);
+    this.fetches = new FetchQueue(deps);
     this.#startsPerSecond = Math.max(STARTS.perSecond, STARTS.perMiss * options.misses);
     this.#limits = {
       requests: declareLimit(metrics, 'client.requests', {
@@ -138,6 +141,7 @@ export class Quotas {
   share(shared: SharedQuotas): void {
     this.#shared = shared;
     if (shared.rates) this.rates.share(shared.rates);
+    if (shared.standing) this.fetches.standing = shared.standing;
   }
 
   /** Starts a request. Throws `HTTP_LIMITED` or `HTTP_OVERLOADED`. */
@@ -193,6 +197,11 @@ export class Quotas {
     return (
       wanted <= this.#limits.requests.max / 2 && wanted <= this.#bucketsOf(network, now).misses.available(now)
     );
+  }
+
+  /** Whether a network's request for a fetch must be refused, because the PoP has more of them than it can take. */
+  isFlooded({ prefixHash: network }: Client): boolean {
+    return this.fetches.refuses(this.#inFlightOf(network));
   }
 
   /** Calls `send` for a failed request. Delays rejections, so that immediate retries cannot fill the event loop. */

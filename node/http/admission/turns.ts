@@ -1,36 +1,43 @@
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 
-/** Bytes for one turn of the event loop. Long turns get more, so that downloads keep 25 MB/s beside any other work. */
-const TURN_BYTES = { least: 64 * 1024, perMs: 25_000, most: 4 * 1024 * 1024 };
+/** The work for one turn of the event loop. Long turns get more, so that it keeps a least rate beside any other work. */
+export interface TurnShare {
+  readonly least: number;
+  readonly perMs: number;
+  readonly most: number;
+}
 
 /**
- * Spreads the pieces of large downloads over the turns of the event loop. Otherwise, a small request would wait for
- * megabytes from every origin connection. The loop never idles while a piece waits.
+ * Spreads work over the turns of the event loop, in the order of its arrival. Otherwise, a small request or a peer would wait
+ * for megabytes from every origin connection, or for thousands of misses. The loop never idles while work waits.
  */
 export class Turns {
   readonly #clock: Clock;
   readonly #yieldTurn: () => Promise<void>;
-  readonly #waiting: { readonly bytes: number; readonly resolve: () => void }[] = [];
-  #credit = 0;
+  readonly #share: TurnShare;
+  readonly #waiting: { readonly work: number; readonly resolve: () => void }[] = [];
+  #credit: number;
   #isRunning = false;
 
-  constructor(clock: Clock, yieldTurn: () => Promise<void>) {
+  constructor(clock: Clock, yieldTurn: () => Promise<void>, share: TurnShare) {
+    this.#share = share;
+    this.#credit = share.least;
     this.#clock = clock;
     this.#yieldTurn = yieldTurn;
   }
 
-  /** Counts a piece. Returns a promise if it must wait for a later turn. */
-  take(bytes: number): Promise<void> | undefined {
+  /** Counts work. Returns a promise if it must wait for a later turn. */
+  take(work: number): Promise<void> | undefined {
     if (this.#credit > 0) {
-      this.#credit -= bytes;
+      this.#credit -= work;
       return undefined;
     }
     if (!this.#isRunning) void this.#run();
-    return new Promise((resolve) => this.#waiting.push({ bytes, resolve }));
+    return new Promise((resolve) => this.#waiting.push({ work, resolve }));
   }
 
   async #run(): Promise<void> {
-    const { least, perMs, most } = TURN_BYTES;
+    const { least, perMs, most } = this.#share;
     this.#isRunning = true;
     do {
       const startedAt = this.#clock.monotonic();
@@ -39,7 +46,7 @@ export class Turns {
       while (this.#credit > 0) {
         const next = this.#waiting.shift();
         if (!next) break;
-        this.#credit -= next.bytes;
+        this.#credit -= next.work;
         next.resolve();
       }
     } while (this.#waiting.length > 0);

@@ -120,6 +120,10 @@ export class Fills {
     return key16 + variantOf(names ?? stored?.names ?? [], lines) + unknownPartOf(lines);
   }
 
+  has(key16: Key16): boolean {
+    return this.#of(key16).length > 0;
+  }
+
   /** Returns the fill in progress that a request could share. */
   find(request: Named): Fill | undefined {
     const fill = this.#all.get(request.resolved.key16) && this.#running.get(this.nameOf(request));

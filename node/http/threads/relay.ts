@@ -5,6 +5,7 @@ import type { Key16, ResourceKey } from '../../../protocol/core/ids.ts';
 import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { leftGarbage } from '../../platform/garbage.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
+import type { Sent } from '../cache/reply.ts';
 import type { ClientChannel, Delivery } from '../delivery/delivery.ts';
 import { drained } from '../delivery/writing.ts';
 import type { BegunFile, HttpRequest, HttpResponse } from '../messages/messages.ts';
@@ -125,10 +126,17 @@ export class Relay {
     response.once('socket', () => process.nextTick(() => this.forward(message, response)));
   }
 
-  #refuse(message: HttpRequest, response: HttpResponse): void {
-    const error = new PresageError('HTTP_OVERLOADED', 'too many requests are waiting');
+  /** Refuses a request without the main thread. */
+  refuse(error: PresageError, channel: ClientChannel): Promise<Sent | undefined> {
     this.#metrics.count('edge_refused_total', { code: error.code });
-    void this.#delivery.refuse(error, { message, response });
+    return this.#delivery.refuse(error, channel);
+  }
+
+  #refuse(message: HttpRequest, response: HttpResponse): void {
+    void this.refuse(new PresageError('HTTP_OVERLOADED', 'too many requests are waiting'), {
+      message,
+      response,
+    });
   }
 
   /** Returns the stream that represents the connection in the main thread. It has bytes only in a tunnel. */

@@ -2,6 +2,7 @@ import { PIECE_BYTES } from '../../../protocol/core/ports/extents.ts';
 import { SLICE_BYTES, type SlicedFile } from '../../../protocol/core/slices.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
 import type { Admitted } from '../admission/exchange.ts';
+import { FLOODED } from '../admission/fetch-queue.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Resolver } from '../admission/resolver.ts';
 import type { HitContext } from '../cache/context.ts';
@@ -24,6 +25,7 @@ import type { StoredHits } from './stored-hits.ts';
 // The part of `request-path.ts` that an HTTP thread runs. Only the main thread decides what is cached. A thread can:
 // - serve a hit from its own memory, or from the store (`stored-hits.ts`)
 // - *pass* a request directly to the origin, if a rule bypasses the cache or the URL is known to be uncacheable
+// - refuse a miss during a flood (`admission/fetch-queue.ts`)
 // - *relay* any other request to the main thread
 
 export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'exchanges' | 'delivery'> {
@@ -57,7 +59,25 @@ export function handleInThread(parts: ThreadParts, channel: ClientChannel): void
   const admitted = verdict?.kind === 'admitted' && !response.destroyed ? verdict : undefined;
   const serve = admitted && choose(parts, admitted, channel);
   if (serve && !admitted.request.rate?.take()) void exchanges.run(admitted, channel, serve, forward);
+  else if (admitted && isSurplus(parts, admitted)) refuseMiss(parts, admitted, channel);
   else forward();
+}
+
+const isSurplus = ({ hits, exchanges }: ThreadParts, { client, resolved, action }: Admitted): boolean =>
+  action?.kind !== 'respond' && hits?.mayHave(resolved.key16) === false && exchanges.quotas.isFlooded(client);
+
+function refuseMiss(
+  { context, exchanges, relay, log }: ThreadParts,
+  admitted: Admitted,
+  channel: ClientChannel,
+): void {
+  const { clock, demand } = context.deps;
+  const [at, startedAt] = [demand.now(), clock.monotonic()];
+  exchanges.quotas.refuse(FLOODED.code, async () => {
+    const sent = await relay.refuse(FLOODED, channel);
+    const source = { kind: 'none', error: FLOODED.code } as const;
+    if (sent) log.add(admitted.client, admitted, at, startedAt, { ...sent, size: 0, source });
+  });
 }
 
 function choose(

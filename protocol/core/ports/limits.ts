@@ -92,6 +92,11 @@ export const LIMITS = {
     'a quarter of `http.connections`',
     'Request bodies on their way to origins. Further requests get 503.',
   ),
+  'http.fetches': limit(
+    'count',
+    '1,024',
+    'Requests that wait for the processor to begin their fetch, once there have been some for 2 s. Further misses get 503, first those of the busiest networks.',
+  ),
   'thread.backlog': limit(
     'count',
     '8,192',
