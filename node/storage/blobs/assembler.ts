@@ -30,7 +30,7 @@ import type { WriterHost } from './spool.ts';
 let assemblers = 0;
 
 /** The parts of the store that an assembler uses. */
-export interface AssemblerHost extends Omit<WriterHost, 'cipher'> {
+export interface AssemblerHost extends Omit<WriterHost, 'cipher' | 'hasher'> {
   readonly disk: number;
   /** Returns the cipher for a salt, or for a new random salt. Undefined if the blob is not encrypted. */
   readonly cipherOf: ((salt?: Buffer) => ChunkCipher) | undefined;

@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import { close, open, read, writev } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { promisify } from 'node:util';
@@ -20,6 +19,7 @@ import type { DiskSpace, UnsizedBody } from '../disks/space.ts';
 import type { ChunkCipher, Sealing } from './cipher.ts';
 import { diskError, withFolder } from './files.ts';
 import { type BlobFrame, encodeFrame, fileBytes, HEADER_BYTES } from './format.ts';
+import type { Hasher } from './hashing/chunk-hasher.ts';
 
 /** Bytes that may wait for the disk before the caller has to. A slice never does. */
 const WAITING_BYTES_MAX = CHUNK_BYTES;
@@ -33,6 +33,7 @@ export interface WriterHost {
   readonly calls: DiskCalls;
   readonly maxObjectBytes: number;
   readonly path: string;
+  readonly hasher: Hasher;
   /** Commits a complete file, or discards it if the blob is already stored. Takes over the reserved bytes. */
   commit(frame: BlobFrame, path: string, reserved: number, sealed: FileStamp): Promise<void>;
   /** Counts an error against the disk, and returns it. */
@@ -51,7 +52,8 @@ export class Spool implements BlobWriter {
   readonly #host: WriterHost;
   readonly #follower: Follower | undefined;
   readonly #chunks: BlobHash[] = [];
-  #hash = createHash('sha256');
+  /** The hash of the bytes that are written after the last complete chunk. */
+  #rest = '' as BlobHash;
   #sealing: Sealing | undefined;
   /** None of these pieces crosses the end of a chunk. */
   #waiting: Uint8Array[] = [];
@@ -106,8 +108,9 @@ export class Spool implements BlobWriter {
       const { cipher, path } = this.#host;
       const last = this.#stored(this.#waiting);
       const hadNothing = this.#written === 0;
-      for (const piece of this.#waiting.splice(0)) this.#count(piece);
-      const chunks = this.#size % CHUNK_BYTES > 0 ? [...this.#chunks, this.#hashSoFar()] : this.#chunks;
+      if (this.#waiting.length > 0) await this.#count(this.#waiting.splice(0));
+      this.#host.hasher.end?.();
+      const chunks = this.#size % CHUNK_BYTES > 0 ? [...this.#chunks, this.#rest] : this.#chunks;
       const manifest = { hash: blobHashOf(this.#size, chunks), size: this.#size, chunks };
       const { header, table } = encodeFrame(manifest, 'disk', cipher?.salt);
       const rest = [...last, ...(this.#sealing?.end() ?? []), table];
@@ -147,9 +150,8 @@ export class Spool implements BlobWriter {
         const stored = this.#stored(pieces);
         const length = totalLength(stored);
         await this.#reserve(this.#written + totalLength(pieces));
-        await this.#put(file.fd, stored, this.#position);
+        await this.#count(pieces, this.#put(file.fd, stored, this.#position));
         this.#position += length;
-        for (const piece of pieces) this.#count(piece);
         if (!this.#failure) this.#follower?.written(this.#extentOf(file));
         if (this.#size - this.#written > WAITING_BYTES_MAX) continue;
         this.#room?.resolve();
@@ -171,20 +173,19 @@ export class Spool implements BlobWriter {
 
   #extentOf(file: OpenFile): Extent {
     const length = this.#written;
-    const digest = length <= CHUNK_BYTES ? { length, hash: this.#chunks[0] ?? this.#hashSoFar() } : undefined;
+    const digest = length <= CHUNK_BYTES ? { length, hash: this.#chunks[0] ?? this.#rest } : undefined;
     return new Extent(file, HEADER_BYTES, length, digest);
   }
 
-  #count(piece: Uint8Array): void {
-    this.#hash.update(piece);
-    this.#written += piece.length;
-    if (this.#written % CHUNK_BYTES > 0) return;
-    this.#chunks.push(this.#hash.digest('hex') as BlobHash);
-    this.#hash = createHash('sha256');
-  }
-
-  #hashSoFar(): BlobHash {
-    return this.#hash.copy().digest('hex') as BlobHash;
+  /** Hashes pieces while they are being written. */
+  async #count(pieces: readonly Uint8Array[], writing?: Promise<void>): Promise<void> {
+    // The file must stay open until its write has returned.
+    const [hashed, written] = await Promise.allSettled([this.#host.hasher.add(pieces), writing]);
+    if (written.status === 'rejected') throw written.reason;
+    if (hashed.status === 'rejected') throw hashed.reason;
+    this.#chunks.push(...hashed.value.chunks);
+    this.#rest = hashed.value.rest;
+    this.#written += totalLength(pieces);
   }
 
   /** Returns the next pieces as the file has them. */
@@ -245,7 +246,7 @@ export class Spool implements BlobWriter {
   async #load(fd: number, start: number, length: number): Promise<Uint8Array> {
     const index = Math.floor(start / CHUNK_BYTES);
     const base = index * CHUNK_BYTES;
-    const expected = this.#chunks[index] ?? this.#hashSoFar();
+    const expected = this.#chunks[index] ?? this.#rest;
     const chunk = Buffer.allocUnsafeSlow(Math.min(CHUNK_BYTES, this.#written - base));
     const { bytesRead } = await this.#host.calls
       .run(() => readFile(fd, chunk, 0, chunk.length, HEADER_BYTES + base))
@@ -260,6 +261,7 @@ export class Spool implements BlobWriter {
 
   async #discard(): Promise<void> {
     this.#unsized?.end(false);
+    this.#host.hasher.end?.();
     this.#host.space.release(this.#reserved);
     this.#reserved = 0;
     const { path, calls } = this.#host;

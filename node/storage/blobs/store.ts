@@ -23,6 +23,8 @@ import { checkManifest, FINISHED } from './assembler.ts';
 import { ChunkCipher } from './cipher.ts';
 import { BlobFiles, diskError } from './files.ts';
 import { type BlobFrame, fileBytes, type StoredBlob } from './format.ts';
+import { ChunkHasher } from './hashing/chunk-hasher.ts';
+import { HashThread } from './hashing/thread.ts';
 import { MemoryTier } from './memory-tier.ts';
 import { BlobPartials } from './partials.ts';
 import { BlobReader, piecesOf } from './reader.ts';
@@ -97,6 +99,7 @@ class FileBlobs implements Blobs {
   readonly #disks: readonly BlobDisk[];
   readonly #memory: MemoryTier;
   readonly #reader: BlobReader;
+  readonly #hashing = new HashThread();
   readonly #encryptionKey: Uint8Array;
   /** The last queued file operation of each blob. Operations on one blob run in order. */
   readonly #operations = new Map<BlobHash, Promise<void>>();
@@ -210,7 +213,9 @@ class FileBlobs implements Blobs {
     const disk = on ?? this.#options.disks.choose(name);
     const path = this.#disks[disk]!.files.temp(name);
     const cipher = options?.encrypted ? new ChunkCipher(this.#encryptionKey) : undefined;
-    return new Spool({ ...this.#host(disk), path, cipher, isUnsized: options?.isUnsized }, follower);
+    // Only a large body has a follower.
+    const hasher = follower ? this.#hashing.hasher() : new ChunkHasher();
+    return new Spool({ ...this.#host(disk), path, cipher, hasher, isUnsized: options?.isUnsized }, follower);
   }
 
   async resume(manifest: Manifest, options?: StoreOptions): Promise<BlobAssembler> {
@@ -304,6 +309,7 @@ class FileBlobs implements Blobs {
     for (const { partials } of this.#disks) await partials.close();
     await Promise.all(this.#operations.values());
     this.#reader.close();
+    await this.#hashing.close();
   }
 
   #host(disk: number) {
