@@ -15,8 +15,8 @@ import type { ReplicaRequests } from './replica-requests.ts';
 const USUAL_MAX_MS = 1_000;
 /** Allowance for an origin request or a first chunk, in addition to twice its usual time, ms. */
 const WORK_MS = 2_500;
-/** Extra wait after a deadline, ms. If this PoP's event loop was blocked, the reply may have arrived unread. */
-const READ_MS = 10;
+/** A wait is counted in ticks of this length, so that a stall of this PoP is not held against the peer, ms. */
+const TICK_MS = 20;
 const PEERS_MAX = 4_096;
 /** Shortest deadline of a call that a peer answers from its own state, ms. */
 const CALL_MS = 3_000;
@@ -46,6 +46,10 @@ type Offer = Promise<OfferedReplica | undefined>;
 /**
  * Limits how long clients wait for other PoPs, and tracks the PoPs that keep failing. The short deadlines begin when a
  * client waits. A background pull has only those of its calls.
+ *
+ * Giving up a peer helps only if it hangs. If processors are short, the next source makes more work, and all become later
+ * still. So the short deadlines measure silence: they begin anew with each reply of the peer, and pause while this PoP is
+ * behind. The deadlines of the calls limit the whole wait.
  */
 export class PeerWatchdog {
   /** Number of replies from each peer that could not be decoded, or did not match their hash. */
@@ -54,12 +58,20 @@ export class PeerWatchdog {
   readonly #inline: InlineBodies;
   readonly #deps: WatchdogDeps;
   readonly #breakers = new Breakers();
+  /** Number of offers and parts of responses that each peer has sent. */
+  readonly #replies = new BoundedMap<PopId, { count: number }>(PEERS_MAX);
   /** Duration of each peer's last fetch of a large body, ms. It replies only when it has the whole body. */
   readonly #largeFetchMs = new BoundedMap<PopId, number>(PEERS_MAX);
 
   constructor(requests: Pick<ReplicaRequests, 'send'>, inline: InlineBodies, deps: WatchdogDeps) {
     this.#inline = inline;
-    this.#requests = requests;
+    this.#requests = {
+      send: async (peer, request, signal) => {
+        const offered = await requests.send(peer, request, signal);
+        this.replied(peer);
+        return offered;
+      },
+    };
     this.#deps = deps;
   }
 
@@ -69,6 +81,18 @@ export class PeerWatchdog {
 
   countGarbled(peer: PopId): void {
     this.garbled.set(peer, (this.garbled.get(peer) ?? 0) + 1);
+  }
+
+  /** Notes that a peer has answered a request for content, or a part of one. */
+  replied(peer: PopId): void {
+    this.#repliesOf(peer).count += 1;
+  }
+
+  #repliesOf(peer: PopId): { count: number } {
+    const known = this.#replies.get(peer);
+    const replies = known ?? { count: 0 };
+    if (!known) this.#replies.set(peer, replies);
+    return replies;
   }
 
   /** Skips a parent whose heartbeats have ceased. */
@@ -101,7 +125,7 @@ export class PeerWatchdog {
   /** Waits for a call that a peer answers from its own state. Throws its error, or `PEER_TIMEOUT`. */
   #reply<T>(peer: PopId, call: Promise<T>, { awaited, silent }: Waiter): Promise<T> {
     const replied = async (): Promise<T> => {
-      if (await this.#settles(call, this.replyMs(peer), awaited)) return call;
+      if (await this.#settles(call, this.replyMs(peer), awaited, peer)) return call;
       silent?.(peer);
       throw new PresageError('PEER_TIMEOUT');
     };
@@ -145,7 +169,7 @@ export class PeerWatchdog {
     );
     if (await this.#settles(offer, this.replyMs(peer), awaited)) return offer;
     const probe = this.#requests.send(peer, { key16: request.key16, variant: request.variant });
-    if (!(await this.#settles(Promise.race([offer, probe]), this.replyMs(peer), awaited))) {
+    if (!(await this.#settles(Promise.race([offer, probe]), this.replyMs(peer), awaited, peer))) {
       controller.abort(new PresageError('PEER_TIMEOUT'));
       throw controller.signal.reason;
     }
@@ -183,10 +207,11 @@ export class PeerWatchdog {
     throw new PresageError('PEER_TIMEOUT');
   }
 
-  /** Whether `work` settles before a client has waited for `ms`. */
-  #settles(work: Promise<unknown>, ms: number, awaited: Waiter['awaited']): Promise<boolean> {
+  /** Whether `work` settles before a client has waited for `ms`. Each reply of `peer` starts that time again. */
+  #settles(work: Promise<unknown>, ms: number, awaited: Waiter['awaited'], peer?: PopId): Promise<boolean> {
     const { clock } = this.#deps;
     const { promise, resolve } = Promise.withResolvers<boolean>();
+    const replies = peer ? this.#repliesOf(peer) : { count: 0 };
     let isSettled = false;
     let cancel: (() => void) | undefined;
     const settled = () => {
@@ -194,10 +219,12 @@ export class PeerWatchdog {
       cancel?.();
       resolve(true);
     };
+    const wait = (leftMs: number, count: number) => {
+      if (leftMs < 0) return resolve(false);
+      cancel = clock.after(TICK_MS, () => wait(replies.count > count ? ms : leftMs - TICK_MS, replies.count));
+    };
     work.then(settled, settled);
-    void awaited?.then(() => {
-      if (!isSettled) cancel = clock.after(ms, () => clock.after(READ_MS, () => resolve(false)));
-    });
+    void awaited?.then(() => isSettled || wait(ms, replies.count));
     return promise;
   }
 

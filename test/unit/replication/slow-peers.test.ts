@@ -103,6 +103,21 @@ describe('Peer fill with a slow peer', () => {
     expect(called).toContain(NEXT);
   });
 
+  it('stays with a late holder while that replies to other requests', async () => {
+    delays.offers = 2_000;
+    for (let at = 100; at < 2_000; at += 100) clock.after(at, () => puller.watchdog.replied(SLOW));
+    expect(await miss()).toBeGreaterThanOrEqual(2_000);
+    expect(puller.watchdog.skipped(SLOW)).toEqual([]);
+  });
+
+  it('does not hold the stalls of this PoP against a holder', async () => {
+    const after = clock.after.bind(clock);
+    // Each turn of the event loop takes 100 ms.
+    clock.after = (ms, run) => after(100 * Math.ceil(ms / 100), run);
+    delays.offers = 800;
+    expect(await miss()).toBeGreaterThanOrEqual(800);
+  });
+
   it('respects a timeout of many seconds', async () => {
     start(8_000);
     expect(await miss()).toBeGreaterThanOrEqual(8_000);

@@ -33,7 +33,7 @@ export class ChildResponse {
   #cancelBeat: (() => void) | undefined;
   #headAt: number | undefined;
 
-  /** Acknowledges the request. `signal` must abort when the response has ended. */
+  /** `signal` must abort when the response has ended. */
   constructor(send: SendPart, until: number, signal: Signal, clock: Clock) {
     this.#sendPart = send;
     this.#until = until;
@@ -43,7 +43,7 @@ export class ChildResponse {
       this.#cancelBeat?.();
       this.#allowed?.();
     });
-    void this.#beat();
+    this.#beatLater();
   }
 
   /** See `ChildCall.until`. */
@@ -103,9 +103,12 @@ export class ChildResponse {
     return promise.finally(this.#clock.after(IDLE_MS, () => reject(new PresageError('PEER_TIMEOUT'))));
   }
 
-  async #beat(): Promise<void> {
-    await this.#send(HEARTBEAT);
-    if (!this.#signal.aborted) this.#cancelBeat = this.#clock.after(HEARTBEAT_MS, () => void this.#beat());
+  #beatLater(): void {
+    if (this.#signal.aborted) return;
+    this.#cancelBeat = this.#clock.after(
+      HEARTBEAT_MS,
+      () => void this.#send(HEARTBEAT).then(() => this.#beatLater()),
+    );
   }
 
   #send(part: ParentPart): Promise<void> {

@@ -27,7 +27,7 @@ const WINDOW = { least: 4 * PIECE_BYTES, most: 8 << 20, shared: 32 << 20 };
 export interface ParentLinkDeps extends Pick<World, 'clock' | 'random'> {
   readonly streams: Streams;
   readonly fetchTimes: FetchTimes;
-  readonly watchdog: Pick<PeerWatchdog, 'skips' | 'fellSilent' | 'replyMs'>;
+  readonly watchdog: Pick<PeerWatchdog, 'skips' | 'replied' | 'fellSilent' | 'replyMs'>;
 }
 
 export interface ResponseOptions extends Pick<ResponseLink, 'interim' | 'reliesOn'> {
@@ -43,8 +43,8 @@ interface Open extends ResponseOptions {
 }
 
 /**
- * The open responses from one parent. It acknowledges each request at once, and then sends heartbeats. So its silence
- * means that it has failed, however long the origin takes.
+ * The open responses from one parent. It sends heartbeats for each, so its silence means that it has failed, however
+ * long the origin takes.
  */
 export class ParentLink {
   readonly pop: PopId;
@@ -73,7 +73,7 @@ export class ParentLink {
   }
 
   request(request: ChildRequest, options: ResponseOptions): ParentResponse {
-    const { streams, clock } = this.#deps;
+    const { streams, clock, watchdog } = this.#deps;
     const id = ++this.#lastId;
     const response: ParentResponse = new ParentResponse({
       ...options,
@@ -85,6 +85,7 @@ export class ParentLink {
     });
     const onPart = (bytes: Uint8Array) => {
       this.#silentMs = 0;
+      watchdog.replied(this.pop);
       response.received(bytes);
     };
     const { signal, until } = response;
