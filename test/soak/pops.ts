@@ -11,6 +11,7 @@ import type { Journal } from './journal.ts';
 /** With four PoPs, three can still agree. PoP 0 is never disrupted, so that its memory shows leaks. */
 export const POPS = [0, 1, 2, 3];
 export const BUDGET_MIB = 48;
+export const MEMORY_MIB = 512;
 /** Like the store, the demand history must fill in the warm-up. Otherwise it evicts nothing, and its growth hides a leak. */
 const HISTORY_MIB = 32;
 export const addressOf = (pop: number): string => `127.0.0.${11 + pop}`;
@@ -55,7 +56,7 @@ export class Pops {
     const flags = (pop: number) => [
       ...['--http', `${addressOf(pop)}:${port}`, '--http-tls-certificate', pem, '--http-tls-key', pem],
       ...['--storage-budget', `${BUDGET_MIB}MiB`, '--storage-max-object', '2MiB'],
-      ...['--memory-history', `${HISTORY_MIB}MiB`],
+      ...['--memory-history', `${HISTORY_MIB}MiB`, '--memory-total', `${MEMORY_MIB}MiB`],
       ...['--access-log', 'json', '--access-log-sample', '0.01'],
     ];
     const cluster = await startCluster(directory, POPS.length, {

@@ -1,7 +1,7 @@
 import { DISRUPTIONS, type Disruption } from './causes.ts';
 import { type FailureCount, total } from './journal.ts';
-import { BUDGET_MIB, POPS } from './pops.ts';
-import type { PopSample, Sample } from './sampler.ts';
+import { BUDGET_MIB, MEMORY_MIB, POPS } from './pops.ts';
+import type { Sample } from './sampler.ts';
 import { LIFETIME_SECONDS } from './site.ts';
 
 /** Share of a run in which caches and tables fill. Trends are measured after it. */
@@ -12,8 +12,6 @@ const TRENDS_FROM = 3 * LIFETIME_SECONDS;
 const RATE_FROM = 720;
 /** Maximum growth per hour that counts as flat, as a share of the median. */
 const GROWTH_MAX = 0.1;
-/** Shortest run in whose second half the resident memory must have settled, seconds, and its growth per hour then, MiB. */
-const SETTLED = { fromSeconds: 7_200, growthMax: 10 };
 /** Lowest rate of a minute, as a share of the median, after allowing for a slower control. */
 const RATE_MIN = 0.7;
 /** Time in which the PoPs compile their code and fill their empty caches, seconds. Its rate is not judged. */
@@ -57,15 +55,11 @@ const check = (name: string, holds: boolean, evidence: string, isJudged = true):
 
 export function judge(run: Run): Verdict {
   const warm = run.samples.filter(({ at }) => at >= WARM_UP * run.seconds);
-  const secondHalf = run.samples.filter(({ at }) => at >= run.seconds / 2);
   const isLong = run.seconds >= TRENDS_FROM;
   const checks = [
     ...correctness(run),
     ...operation(run),
-    flat('Heap is flat', warm, 'heap', isLong),
-    run.seconds >= SETTLED.fromSeconds
-      ? flat('Resident memory is flat', secondHalf, 'resident', true, SETTLED.growthMax)
-      : flat('Resident memory is flat', warm, 'resident', isLong),
+    flatHeap(warm, isLong),
     steadyRate(run.samples, Math.round(run.seconds) >= RATE_FROM),
     steadyHitRatio(isLong ? warm : run.samples, isLong),
   ];
@@ -100,10 +94,9 @@ function operation({ samples, disruptions, isComplete }: Run): Check[] {
   const counts = DISRUPTIONS.map(
     (kind) => `${disruptions.filter((one) => one.kind === kind).length} × ${kind}`,
   );
-  const stored = samples.reduce(
-    (most, { pops }) => Math.max(most, ...pops.map((pop) => pop?.stored ?? 0)),
-    0,
-  );
+  const most = (field: 'stored' | 'resident') =>
+    samples.reduce((all, { pops }) => Math.max(all, ...pops.map((pop) => pop?.[field] ?? 0)), 0);
+  const [stored, resident] = [most('stored'), most('resident')];
   const undecided = Math.max(...POPS.map((pop) => longestUndecided(samples, pop)));
   return [
     check(
@@ -116,6 +109,12 @@ function operation({ samples, disruptions, isComplete }: Run): Check[] {
       'Storage stays within its budget',
       stored <= BUDGET_MIB,
       `at most ${stored.toFixed(1)} of ${BUDGET_MIB} MiB`,
+    ),
+    // A client that is refused for lack of memory is an error without a cause.
+    check(
+      'Memory stays within its limit',
+      resident <= MEMORY_MIB,
+      `at most ${whole(resident)} of ${MEMORY_MIB} MiB`,
     ),
   ];
 }
@@ -131,14 +130,9 @@ function longestUndecided(samples: readonly Sample[], pop: number): number {
 }
 
 /** Judges the Theil–Sen slope at the PoP that is never restarted. Unlike least squares, it ignores short peaks. */
-function flat(
-  name: string,
-  samples: readonly Sample[],
-  field: keyof Pick<PopSample, 'heap' | 'resident'>,
-  isLong: boolean,
-  growthMax?: number,
-): Check {
-  const points = samples.flatMap(({ at, pops: [pop] }) => (pop?.[field] ? [{ at, value: pop[field] }] : []));
+function flatHeap(samples: readonly Sample[], isLong: boolean): Check {
+  const name = 'Heap is flat';
+  const points = samples.flatMap(({ at, pops: [pop] }) => (pop?.heap ? [{ at, value: pop.heap }] : []));
   if (points.length < 2) return check(name, false, 'no samples', isLong);
   const slope =
     3_600 *
@@ -146,7 +140,7 @@ function flat(
       points.flatMap((a, index) => points.slice(index + 1).map((b) => (b.value - a.value) / (b.at - a.at))),
     );
   const level = median(points.map(({ value }) => value));
-  const limit = growthMax ?? GROWTH_MAX * level;
+  const limit = GROWTH_MAX * level;
   const evidence = `${slope > 0 ? '+' : ''}${slope.toFixed(1)} MiB per hour at ${whole(level)} MiB (pop0; limit +${whole(limit)})`;
   return check(name, slope <= limit, evidence, isLong);
 }

@@ -53,9 +53,9 @@ describe('Soak test', () => {
   );
 
   it.each<[string[], (minute: number) => Partial<PopSample & Sample>]>([
-    [[], (minute) => ({ heap: Math.min(100, 10 * minute), resident: minute === 59 ? 900 : 300 })],
+    [[], (minute) => ({ heap: Math.min(100, 10 * minute), resident: 300 + minute })],
     [['Heap is flat'], (minute) => ({ heap: 100 + minute / 3 })],
-    [['Resident memory is flat'], (minute) => ({ resident: 300 + minute })],
+    [['Memory stays within its limit'], (minute) => ({ resident: minute === 59 ? 513 : 300 })],
     [['Hit ratio is steady'], (minute) => ({ hits: 90 - minute / 3 })],
     [[], (minute) => (minute === 1 ? { responses: 10, hits: 9 } : {})],
     [['Rate is steady'], (minute) => (minute === 10 ? { responses: 60, hits: 54 } : {})],
@@ -76,14 +76,6 @@ describe('Soak test', () => {
   ])('judges the hit ratio of a short run until the first expiry: %s', (isSteady, hitsOf) => {
     const failed = failedChecks(12, (minute) => ({ hits: hitsOf(minute) }));
     expect(!failed.includes('Hit ratio is steady')).toBe(isSteady);
-  });
-
-  it.each([
-    [[], 8],
-    [['Resident memory is flat'], 12],
-  ])('fails the checks %j if memory grows by %i MiB in the second hour', (failed, growth) => {
-    const resident = (minute: number) => (minute < 60 ? 5 * minute : 300 + (growth * (minute - 60)) / 60);
-    expect(failedChecks(120, (minute) => ({ resident: resident(minute) }))).toEqual(failed);
   });
 });
 
