@@ -16,12 +16,11 @@ export class Turns {
   readonly #yieldTurn: () => Promise<void>;
   readonly #share: TurnShare;
   readonly #waiting: { readonly work: number; readonly resolve: () => void }[] = [];
-  #credit: number;
+  #credit = 0;
   #isRunning = false;
 
   constructor(clock: Clock, yieldTurn: () => Promise<void>, share: TurnShare) {
     this.#share = share;
-    this.#credit = share.least;
     this.#clock = clock;
     this.#yieldTurn = yieldTurn;
   }

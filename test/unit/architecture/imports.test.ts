@@ -58,6 +58,7 @@ const FOLDERS = [
   'node/platform',
   'node/cluster',
   'node/storage/disks',
+  'node/storage/blobs/hashing',
   'node/storage/blobs',
   'node/storage/segments',
   'node/storage/leveldb',

@@ -36,7 +36,7 @@ describe('FetchQueue', () => {
   it('begins a few fetches in each turn, and refuses none of a burst', async () => {
     expect(offer(5_000, 1_000)).toBe(0);
     await clock.advance(TURN_MS);
-    expect(begun).toBe(32);
+    expect(begun).toBe(16);
     await clock.advance(20_000);
     expect(begun).toBe(5_000);
   });
