@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import type { ClientWrites } from '../../actors/invalidation/client-writes.ts';
 import type { Actors } from '../../actors/supervision/actors.ts';
 import { shareWithoutLifetime } from '../../protocol/admin/advice/advice.ts';
@@ -46,7 +47,7 @@ function lifetimeLogger(log: World['log']): (site: string, record: SiteRecord) =
 /** The HTTP edge, which fetches misses from other PoPs or from the origin. */
 export function createEdge(
   config: Pick<Config, 'http' | 'storage' | 'geo'>,
-  { name, region: home }: Identity,
+  { name, self, region: home }: Identity,
   pop: PopBase & {
     readonly fronts: ClusterFronts;
     readonly puller: Puller;
@@ -79,7 +80,8 @@ export function createEdge(
     () => pop.writes.reported(),
   );
   const logLifetimes = lifetimeLogger(log);
-  const settings = { ...edgeOptions(config, name), geoDatabase: config.geo.database };
+  const loopId = hash('sha256', self).slice(0, 16);
+  const settings = { ...edgeOptions(config, name), loopId, geoDatabase: config.geo.database };
   const edge: Edge = new Edge(settings, {
     index,
     blobs,

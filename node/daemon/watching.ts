@@ -37,7 +37,7 @@ export async function openWatching(
 ): Promise<WatcherPort | undefined> {
   if (http.ownRequests !== 'on') return undefined;
   const { clock, metrics } = world;
-  const { via, background } = edge.core.context;
+  const { options, background } = edge.core.context;
   const { manifests } = edge.fills;
   const versions = await IndexVersions.open(database.table(INDEX_VERSIONS), metrics);
   const publish: CheckDeps['publish'] = (publication) =>
@@ -47,7 +47,7 @@ export async function openWatching(
     clock,
     origin,
     background,
-    via,
+    names: options,
     versions,
     publish,
     purge,

@@ -129,19 +129,16 @@ export class Edge {
     this.knownUrls = reports.knownUrls;
     const exchanges = new Exchanges(context, clients);
     this.witness = reports.witness;
-    const admission = new Admission(
-      { ...options, via },
-      {
-        clock,
-        clients,
-        resolver,
-        rates: exchanges.quotas.rates,
-        whyNotReady: () => this.whyNotReady(),
-        challengeResponse: (host, token) => this.challengeResponse(host, token),
-        purger: () => this.purger,
-        answerFront: (head, socket) => deps.leaseIssuer?.answerTest(head, socket),
-      },
-    );
+    const admission = new Admission(options, {
+      clock,
+      clients,
+      resolver,
+      rates: exchanges.quotas.rates,
+      whyNotReady: () => this.whyNotReady(),
+      challengeResponse: (host, token) => this.challengeResponse(host, token),
+      purger: () => this.purger,
+      answerFront: (head, socket) => deps.leaseIssuer?.answerTest(head, socket),
+    });
     const misses = new Misses(context, cache, lookup, fills);
     const parts: Parts = {
       context,

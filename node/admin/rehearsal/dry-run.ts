@@ -25,7 +25,7 @@ import { firstOf } from '../../http/semantics/fields.ts';
 /** Redirects after which a chain counts as a loop. Browsers follow 20. */
 export const HOPS_MAX = 10;
 
-const OPTIONS = { name: 'rehearsal', via: '1.1 presage-rehearsal', harmlessHeaders: [] };
+const OPTIONS = { name: 'rehearsal', loopId: '0', harmlessHeaders: [] };
 /** A kept request has lost the values of these headers, and admission would refuse them without one. */
 const EMPTIED = /^(?:host|transfer-encoding)$/i;
 

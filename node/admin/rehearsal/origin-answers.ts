@@ -12,6 +12,7 @@ import type { OriginClient, OriginRequest } from '../../http/origins/origin.ts';
 import { underRules } from '../../http/proxy/origin-request.ts';
 import { clientHeadersOf, unpackHeaders } from '../../http/semantics/client-headers.ts';
 import { endToEnd, type Fields, linesOf } from '../../http/semantics/fields.ts';
+import type { LoopNames } from '../../http/semantics/loops.ts';
 
 /** Limits of one rehearsal at one PoP: requests, and the time within which they begin, real ms. */
 const REQUESTS_MAX = 200;
@@ -38,14 +39,14 @@ export interface Answer {
 export function originRequestOf(
   { site, key }: Treatment,
   { raw, secure }: Play,
-  via: string,
+  names: LoopNames,
 ): OriginRequest | undefined {
   if (!site || !key) return undefined;
   const sent = endToEnd(raw);
   const repeated = unpackHeaders(clientHeadersOf((name) => linesOf(sent, name)));
   const fields: Fields = [...commonFields(secure), ...repeated, ['accept-encoding', 'identity']];
   const name = { key, key16: key16Of(key, site.secret) };
-  const { resolved, path, headers } = backgroundRequest(via, site, name, fields, { isAwaited: true });
+  const { resolved, path, headers } = backgroundRequest(names, site, name, fields, { isAwaited: true });
   return { ...underRules(resolved, path, headers), method: 'GET', fills: 'resource' };
 }
 

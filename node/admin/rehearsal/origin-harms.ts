@@ -9,6 +9,7 @@ import { UNAVAILABLE } from '../../../protocol/core/origin-statuses.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
 import type { OriginRequest } from '../../http/origins/origin.ts';
 import { firstOf } from '../../http/semantics/fields.ts';
+import type { LoopNames } from '../../http/semantics/loops.ts';
 import { HOPS_MAX, redirected, treatmentOf } from './dry-run.ts';
 import { type Answer, type OriginAnswers, originRequestOf, RESPONSE_MS } from './origin-answers.ts';
 
@@ -40,13 +41,13 @@ export class OriginHarms {
   readonly #before: Sites;
   readonly #after: Sites;
   readonly #answers: OriginAnswers;
-  readonly #via: string;
+  readonly #names: LoopNames;
 
-  constructor(before: Sites, after: Sites, answers: OriginAnswers, via: string) {
+  constructor(before: Sites, after: Sites, answers: OriginAnswers, names: LoopNames) {
     this.#before = before;
     this.#after = after;
     this.#answers = answers;
-    this.#via = via;
+    this.#names = names;
   }
 
   /** Plays a request to its end under both versions. */
@@ -78,7 +79,7 @@ export class OriginHarms {
     const ask = (request: OriginRequest | undefined) =>
       request && this.#answers.of({ ...request, path: '/' });
     const [was, is] = await Promise.all(
-      [old, next].map((one) => ask(originRequestOf(one, { ...play, raw: [] }, this.#via))),
+      [old, next].map((one) => ask(originRequestOf(one, { ...play, raw: [] }, this.#names))),
     );
     if (!was || !is || was.status >= 500 || is.status < 400 || is.status === was.status) return 'unknown';
     // Another server need not have a page there.
@@ -93,7 +94,7 @@ export class OriginHarms {
 
   /** Tells whether the new origin can replace a stored response. */
   async refetch({ play, next }: Scene): Promise<Verdict> {
-    const request = originRequestOf(next, play, this.#via);
+    const request = originRequestOf(next, play, this.#names);
     let answer = request && (await this.#answers.of(request));
     if (request && answer && answer.status >= 500) answer = (await this.#answers.of(request, 2)) ?? answer;
     if (!answer) return 'unknown';
@@ -104,7 +105,7 @@ export class OriginHarms {
 
   /** A new origin at the end of a list gets its first request during an outage. */
   async #compareSpares({ play, old, next }: Scene): Promise<Verdict> {
-    const request = originRequestOf(next, play, this.#via);
+    const request = originRequestOf(next, play, this.#names);
     const spares = next.origins?.slice(1).filter((one) => !old.origins?.includes(one)) ?? [];
     for (const spare of request && play.isShareable ? spares : []) {
       const usual = await this.#answers.of(request!);
@@ -124,7 +125,7 @@ export class OriginHarms {
     let start = '';
     for (let hops = 0; hops < HOPS_MAX; hops += 1) {
       const treatment = treatmentOf(sites, play);
-      const request = originRequestOf(treatment, play, this.#via);
+      const request = originRequestOf(treatment, play, this.#names);
       // The change redirects a URL that must not be fetched. Its new target can still be tried.
       if (request && hops === 0 && sites === this.#before && !play.isShareable && play.target !== '/')
         return { status: play.status, result: resultOf(treatment, play.status), hops };

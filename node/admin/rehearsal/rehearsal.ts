@@ -244,7 +244,9 @@ class Run {
         );
       return undefined;
     }
-    const [was, is] = [old, next].map((one) => originRequestOf(one, play, this.#deps.edge.core.context.via));
+    const [was, is] = [old, next].map((one) =>
+      originRequestOf(one, play, this.#deps.edge.core.context.options),
+    );
     if (!was || !is) return undefined;
     const isSameWay = wayOf(was) === wayOf(is);
     if (mayFetch) return isSameWay && was.path === is.path ? undefined : 'compare';
@@ -269,8 +271,8 @@ class Run {
 
   async #ask(bySite: readonly Comparison[][], answers: OriginAnswers): Promise<void> {
     const { clock, edge } = this.#deps;
-    const { via, deps } = edge.core.context;
-    const harms = new OriginHarms(this.#before, this.#after, answers, via);
+    const { options, deps } = edge.core.context;
+    const harms = new OriginHarms(this.#before, this.#after, answers, options);
     const deadline = clock.monotonic() + COMPARE_MS + bySite.length * PER_SITE.ms;
     /** Whether any answer has told something about the requests that a rule sends on their way. */
     const shown = new Map<string, boolean>();

@@ -8,7 +8,7 @@ import { isPreflight } from '../../../protocol/sites/cors.ts';
 import { NO_RULES } from '../../../protocol/sites/effective-rules.ts';
 import { PURGE_METHODS } from '../http1/purge-methods.ts';
 import { type ClientSocket, type HttpRequest, hasBody, type OwnResponse } from '../messages/messages.ts';
-import { ownEntryPattern } from '../semantics/loops.ts';
+import { type LoopNames, ownEntryPattern } from '../semantics/loops.ts';
 import { type Harmless, harmlessHeaders } from '../semantics/request-fields.ts';
 import { dropsOnlySignature } from '../semantics/signatures.ts';
 import { admitPrivate } from './access.ts';
@@ -47,11 +47,7 @@ export type AdmissionVerdict =
 /** Checks the sender of a purge and carries it out. Never rejects. */
 export type Purger = (message: HttpRequest) => Promise<OwnResponse>;
 
-export interface AdmissionOptions {
-  /** Name of this PoP. */
-  readonly name: string;
-  /** This PoP's entry in Via. */
-  readonly via: string;
+export interface AdmissionOptions extends LoopNames {
   readonly harmlessHeaders: readonly string[];
 }
 
@@ -84,7 +80,7 @@ export class Admission {
     this.#audience = deps.audience ?? new OwnAudience(options.name);
     this.#deps = deps;
     this.#harmless = harmlessHeaders(options.harmlessHeaders);
-    this.#ownEntry = ownEntryPattern(options.via);
+    this.#ownEntry = ownEntryPattern(options);
   }
 
   /** Parses a request, finds its client, site and key, and checks access, now or `at` a real Unix ms. Never throws. */

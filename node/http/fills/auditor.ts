@@ -117,7 +117,7 @@ export class Auditor {
     const clientHeaders = replica.clientHeaders ?? clientHeadersOf(request.lines);
     const repeated = this.#context.repeated.fieldsFor(site, replica.key, clientHeaders);
     const fields = fieldsSelecting(common.replace(WITHOUT_COOKIES, ''), repeated);
-    const requestWith = (own: Fields) => backgroundRequest(this.#context.via, site, replica, own);
+    const requestWith = (own: Fields) => backgroundRequest(this.#context.options, site, replica, own);
     if (fields && common === replica.variant) return requestWith(fields);
     // A response that does not allow CORS is particular to the Origin of its request, which identifies no client.
     const origins: Fields = request.lines(FACTS.crossOrigin).map((origin) => ['origin', origin]);

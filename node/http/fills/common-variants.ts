@@ -95,7 +95,7 @@ export class CommonVariants {
     fields: Fields,
     clearance: string | undefined,
   ): Promise<boolean | undefined> {
-    const { deps, via } = this.#context;
+    const { deps, options } = this.#context;
     const id = [
       resolved.key16,
       resolved.effectiveRules.configHash,
@@ -105,7 +105,7 @@ export class CommonVariants {
     if (this.#tried.has(id)) return undefined;
     this.#tried.set(id, true);
     deps.metrics.count('edge_refetched_total');
-    const outgoing = backgroundRequest(via, resolved.site, resolved, fields);
+    const outgoing = backgroundRequest(options, resolved.site, resolved, fields);
     const request = fillFor('commonVariant', detached(outgoing, requester.network), { model, clearance });
     // The origin client counts failures.
     const common = await this.#complete(request).catch(() => undefined);

@@ -13,7 +13,7 @@ import { forwarded } from '../proxy/origin-request.ts';
 import { hasUnkeyedCookies } from '../semantics/cache-policy.ts';
 import { PRODUCT, packHeaders, unpackHeaders } from '../semantics/client-headers.ts';
 import { endToEnd, type Fields, linesOf, withoutFields } from '../semantics/fields.ts';
-import { LOOP_FIELD, loopField } from '../semantics/loops.ts';
+import { LOOP_FIELD, type LoopNames, loopField } from '../semantics/loops.ts';
 import { ADDRESS_FIELD, CREDENTIALS, isDropped, NARROWING } from '../semantics/request-fields.ts';
 import { crossOriginOf, FACTS, nameOf, unkeyedNames } from '../semantics/variants.ts';
 import { COMMON_ENCODINGS, type RequestLines, SCHEME_FIELD } from '../semantics/vary.ts';
@@ -169,7 +169,7 @@ export function resolvedKey(site: Site, { key, key16 }: Pick<Replica, 'key' | 'k
 
 /** Returns a request without a client for the variant of a replica, or `undefined` if only a client can select it. */
 export function repeatedRequest(
-  { via, repeated }: EdgeContext,
+  { options, repeated }: EdgeContext,
   site: Site,
   replica: Pick<Replica, 'key' | 'key16' | 'variant' | 'clientHeaders'>,
   occasion?: Occasion,
@@ -178,7 +178,7 @@ export function repeatedRequest(
     replica.variant,
     repeated.fieldsFor(site, replica.key, replica.clientHeaders),
   );
-  return fields && backgroundRequest(via, site, replica, fields, occasion);
+  return fields && backgroundRequest(options, site, replica, fields, occasion);
 }
 
 /**
@@ -199,7 +199,7 @@ export function likeClientsOf(
     [SCHEME_FIELD, 'accept-encoding', 'origin'].includes(name) || model.variant.split('\n').includes(name);
   const known = context.repeated.fieldsFor(site, key, model.clientHeaders).filter((field) => !isKept(field));
   const fields: Fields = [['accept', '*/*'], ...known, ...headers.filter(isKept)];
-  const own = backgroundRequest(context.via, site, resolved, fields, {
+  const own = backgroundRequest(context.options, site, resolved, fields, {
     isNamed: replication.isAnnounced === true,
   });
   return { ...request, headers: own.headers, lines: own.lines };
@@ -217,7 +217,7 @@ export const headersForParent = (headers: Fields): string =>
  * authorizes that peer's client. `variant` still decides what it names.
  */
 export function onBehalfOfPeer(
-  { via, repeated }: EdgeContext,
+  { options, repeated }: EdgeContext,
   outgoing: SharedRequest,
   variant: string,
   packed: string,
@@ -231,7 +231,7 @@ export function onBehalfOfPeer(
     endToEnd(stated.flat(), (name) => !isDropped(name, false)),
   );
   const fields = fieldsSelecting(variant, harmless) ?? [];
-  return { ...outgoing, headers: [...fields, ...address, loopField(via), ['x-forwarded-host', host]] };
+  return { ...outgoing, headers: [...fields, ...address, loopField(options), ['x-forwarded-host', host]] };
 }
 
 /** Options of a background request. */
@@ -244,7 +244,7 @@ export interface Occasion {
 
 /** Returns a request that no client has sent. Of fields with the same name, the last one counts. */
 export function backgroundRequest(
-  via: string,
+  options: LoopNames,
   site: Site,
   name: Pick<Replica, 'key' | 'key16'>,
   selecting: Fields,
@@ -268,7 +268,7 @@ export function backgroundRequest(
     resolved,
     path,
     lines,
-    headers: [...fields, loopField(via), ['x-forwarded-host', host]],
+    headers: [...fields, loopField(options), ['x-forwarded-host', host]],
     isBackground: true,
     requester: { network: OWN_NETWORK },
     lane: resolved.signed ? 'signed' : 'anonymous',

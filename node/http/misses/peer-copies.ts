@@ -17,7 +17,7 @@ const FROM_PEERS = { isPeersOnly: true, pace: () => Promise.resolve() };
 
 /** Returns the fill that copies a small file after a client's request has left its marker, if a peer has that file. */
 export function copyAfterMarker(
-  { deps, options, via }: EdgeContext,
+  { deps, options }: EdgeContext,
   resolved: Resolved,
   length: number,
 ): FillRequest | undefined {
@@ -25,6 +25,6 @@ export function copyAfterMarker(
   // If a stored variant has not served this client, each of its requests would copy that again.
   if (!isWanted || deps.index.has(resolved.key16) || !deps.cluster?.peers.isHeld?.(resolved.key16, length))
     return undefined;
-  const outgoing = { ...backgroundRequest(via, resolved.site, resolved, []), uncollapsed: true };
+  const outgoing = { ...backgroundRequest(options, resolved.site, resolved, []), uncollapsed: true };
   return fillFor('copy', outgoing, { source: 'plan', replication: FROM_PEERS });
 }

@@ -132,7 +132,7 @@ export class Dependencies {
   async #withSlices(resolved: Resolved, content: Content, { fields, accept }: Wanted): Promise<Content> {
     if (firstOf(content.headers, 'content-range') === undefined) return content;
     const context = this.#context;
-    const outgoing = backgroundRequest(context.via, resolved.site, resolved, [...fields, ...accept]);
+    const outgoing = backgroundRequest(context.options, resolved.site, resolved, [...fields, ...accept]);
     const stored = this.#lookup.select(
       resolved,
       outgoing.lines,
@@ -156,7 +156,7 @@ export class Dependencies {
 
   /** Reads a dependency if it is stored, and otherwise has it fetched first. */
   async #want(site: Site, key: ResourceKey, range: string, { fields, accept }: Wanted): Promise<void> {
-    const { deps, via, audience } = this.#context;
+    const { deps, options, audience } = this.#context;
     if (!audience.allowsSelf(site) || isNeverCached(site, key)) return;
     const key16 = key16Of(key, site.secret);
     const wanted = this.#current(key16) ?? this.#begin(key16, fields, accept);
@@ -165,7 +165,7 @@ export class Dependencies {
     if (ranges.has(range) ? now < (ranges.get(range) ?? 0) : ranges.size >= RANGES_MAX) return;
     ranges.set(range, now + REPEAT_MS);
     wanted.readAt = 0;
-    const outgoing = backgroundRequest(via, site, { key, key16 }, [...fields, ...accept]);
+    const outgoing = backgroundRequest(options, site, { key, key16 }, [...fields, ...accept]);
     const { resolved } = outgoing;
     const replicas = await deps.index.load(key16);
     if (replicas.length === 0) return this.#order(resolved, [key], [...fields, ...accept]);

@@ -115,7 +115,7 @@ export class LazyScripts {
       return undefined;
     }
     const repeated = this.#context.repeated.fieldsFor(site, resolved.key, clientHeaders);
-    const outgoing = backgroundRequest(this.#context.via, site, resolved, [
+    const outgoing = backgroundRequest(this.#context.options, site, resolved, [
       ...repeated,
       ['accept', '*/*'],
       ...fields,

@@ -254,7 +254,7 @@ export class ListedFiles {
     if (accept !== undefined) fields.set('accept', accept);
     if (acceptEncoding !== undefined) fields.set('accept-encoding', acceptEncoding);
     return backgroundRequest(
-      this.#context.via,
+      this.#context.options,
       site,
       { key, key16: key16Of(key, site.secret) },
       [...fields],

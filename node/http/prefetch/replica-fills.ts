@@ -56,7 +56,7 @@ export class ReplicaFills {
   ): Promise<Replica | undefined> {
     const { purpose = 'copy', source, bytes = 0, isAnnounced = false } = options;
     const { lookup, fills, prefetcher, refresher } = this.#deps;
-    const { deps, via, repeated } = this.#context;
+    const { deps, repeated } = this.#context;
     if (!isAnnounced && !this.#context.options.makesBackgroundRequests) return undefined;
     if (isNeverCached(site, name.key)) return undefined;
     const details = { source, replication: options };
@@ -79,7 +79,7 @@ export class ReplicaFills {
     const isHttps = site.httpsRedirect || this.#deps.scheme.isHttps;
     const ofClients = repeated.fieldsForReplication(site, name.key, isHttps, options.clientHeaders);
     const fields = this.#selecting(name.key, isHttps, ofClients, usual ?? [], options);
-    const outgoing = backgroundRequest(via, site, name, fields, { isNamed: isAnnounced });
+    const outgoing = backgroundRequest(this.#context.options, site, name, fields, { isNamed: isAnnounced });
     const held = lookup.select(outgoing.resolved, outgoing.lines, replicas);
     // A client or a child may have fetched the response since the caller has looked for it. Only clients confirm one.
     const isFresh =

@@ -13,7 +13,7 @@ import { canonicalEncodings, SCHEME_FIELD } from '../semantics/vary.ts';
  * ranges, and normalizes Accept-Encoding unless a signature may cover it.
  */
 export function forwarded(
-  { via }: Pick<EdgeContext, 'via'>,
+  { options }: Pick<EdgeContext, 'options'>,
   { request, resolved, child }: ResolvedRequest & Pick<Exchange, 'child'>,
   whole: boolean,
   isNeverShared = false,
@@ -28,7 +28,7 @@ export function forwarded(
   const accepted = whole && !isVerbatim ? request.lines('accept-encoding') : [];
   if (accepted.length > 0) fields.push(['accept-encoding', canonicalEncodings(accepted) || 'identity']);
   if (request.via !== undefined) fields.push(['via', request.via]);
-  if (!child) fields.push(loopField(via));
+  if (!child) fields.push(loopField(options));
   fields.push(['x-forwarded-host', resolved.host], ['x-forwarded-proto', request.secure ? 'https' : 'http']);
   for (const address of request.statedAddress(isNeverShared)) fields.push([ADDRESS_FIELD, address]);
   return fields;
@@ -63,7 +63,7 @@ const withLoopKept = (headers: Fields, changes: Parameters<typeof withChanges>[1
 
 /** Returns the origin request for a client's request that is proxied, without its body. */
 export function originRequest(
-  context: Pick<EdgeContext, 'via'>,
+  context: Pick<EdgeContext, 'options'>,
   exchange: Exchange,
   isNeverShared: boolean,
 ): OriginRequest {

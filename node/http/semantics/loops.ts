@@ -1,15 +1,26 @@
 // A request that comes back to its PoP would circle for ever. RFC 9110 has a gateway name itself in Via, but nginx and IIS
-// compress nothing for a request with that header. So a PoP names itself in CDN-Loop (RFC 8586). `via` is its entry in
-// the Via of responses, such as `1.1 fra1`.
+// compress nothing for a request with that header. So a PoP names itself in CDN-Loop (RFC 8586). Unrelated PoPs can have
+// the same name, so only its id counts there.
 
 export const LOOP_FIELD = 'cdn-loop';
 
-const nameIn = (via: string): string => via.slice(via.indexOf(' ') + 1);
+export interface LoopNames {
+  readonly name: string;
+  /** Hex digits that no other PoP has. */
+  readonly loopId: string;
+}
 
-export const loopField = (via: string): [string, string] => [LOOP_FIELD, `presage; pop=${nameIn(via)}`];
+/** Returns the name of a PoP as it appears in Via and CDN-Loop. */
+export const pseudonymOf = (name: string): string => (/^[\w!#$%&'*+.^`|~-]+$/.test(name) ? name : 'presage');
+
+/** Up to release 0.5.0, a PoP takes `presage; pop=NAME` for its own entry. The id comes first to prevent that. */
+export const loopField = ({ name, loopId }: LoopNames): [string, string] => [
+  LOOP_FIELD,
+  `presage; id=${loopId}; pop=${pseudonymOf(name)}`,
+];
 
 /** Returns a pattern that finds this PoP in CDN-Loop or Via. */
-export function ownEntryPattern(via: string): RegExp {
-  const name = nameIn(via).replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
-  return new RegExp(`(?:^|,)\\s*(?:presage; ?pop=|[\\w./]+ )${name}\\s*(?:,|$)`);
+export function ownEntryPattern({ name, loopId }: LoopNames): RegExp {
+  const pseudonym = pseudonymOf(name).replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
+  return new RegExp(`(?:^|,)\\s*(?:presage; ?id=${loopId}; ?pop=|[\\w./]+ )${pseudonym}\\s*(?:,|$)`);
 }

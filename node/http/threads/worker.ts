@@ -166,10 +166,13 @@ export class HttpWorker {
       context,
       resolver,
       // Probes are relayed.
-      admission: new Admission(
-        { ...options, via },
-        { clock, clients, resolver, rates: exchanges.quotas.rates, whyNotReady: () => undefined },
-      ),
+      admission: new Admission(options, {
+        clock,
+        clients,
+        resolver,
+        rates: exchanges.quotas.rates,
+        whyNotReady: () => undefined,
+      }),
       memory: new MemoryHits(context, new CopyLookup(context), encoded, requests.add, picker),
       picker,
       exchanges,

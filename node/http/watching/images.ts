@@ -15,7 +15,7 @@ import { SCHEME_FIELD } from '../semantics/vary.ts';
 import { type File, INNER_MAX, NEW_MAX } from './comparison.ts';
 import { type RequestDeps, refusalOf } from './requests.ts';
 
-export interface ImageDeps extends Pick<RequestDeps, 'via'> {
+export interface ImageDeps extends Pick<RequestDeps, 'names'> {
   readonly manifests: Pick<Manifests, 'read'>;
 }
 
@@ -70,7 +70,7 @@ export class Images {
   async #filesOf(manifest: ResourceKey, pulling: Pulling): Promise<File[] | undefined> {
     const site = this.#site;
     const name = { key: manifest, key16: key16Of(manifest, site.secret) };
-    const outgoing = backgroundRequest(this.#deps.via, site, name, this.#ofManifests);
+    const outgoing = backgroundRequest(this.#deps.names, site, name, this.#ofManifests);
     const found = await this.#deps.manifests.read(outgoing, pulling);
     if (!found) return undefined;
     if (!Buffer.isBuffer(found)) {

@@ -10,6 +10,7 @@ import { discard } from '../origins/bodies.ts';
 import type { OriginClient, OriginResponse } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
+import type { LoopNames } from '../semantics/loops.ts';
 import { digestOf, isManifest, namedHashOf } from '../semantics/named-content.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
 import type { Validators } from './unreadable.ts';
@@ -18,7 +19,7 @@ export interface RequestDeps {
   readonly origin: OriginClient;
   readonly background: BackgroundQueues;
   /** This PoP's entry in Via. */
-  readonly via: string;
+  readonly names: LoopNames;
 }
 
 /**
@@ -79,10 +80,10 @@ export class IndexRequests {
   }
 
   #fetch(method: string, key: ResourceKey, conditions: Fields): Promise<OriginResponse> {
-    const { origin, background, via } = this.#deps;
+    const { origin, background, names } = this.#deps;
     const [site, signal] = [this.#site, this.#signal];
     const { resolved, path, headers } = backgroundRequest(
-      via,
+      names,
       site,
       { key, key16: key16Of(key, site.secret) },
       [

@@ -104,9 +104,10 @@ export const headerTargets: readonly Target[] = [
     );
   }),
   target('cdn-loop', ['other; a="b", presage; pop=nyc1', '1.1 nyc1, HTTP/2 proxy'], (text) => {
-    const own = ownEntryPattern('1.1 fra1');
+    const names = { name: 'fra1', loopId: '5e' };
+    const own = ownEntryPattern(names);
     mustHold(text.includes('fra1') || !own.test(text), 'another PoP counts as a loop');
-    mustHold(own.test(`${text}, ${loopField('1.1 fra1')[1]}`), 'a loop is hidden');
+    mustHold(own.test(`${text}, ${loopField(names)[1]}`), 'a loop is hidden');
   }),
   target('cookie-names', ['_ga=1; a="b;c"; d'], (text) =>
     mustHold(cookieNamesIn(`${text}; session=1`).includes('session'), 'a session is hidden'),
