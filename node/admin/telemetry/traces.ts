@@ -19,6 +19,7 @@ import type { World } from '../../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import type { FinishedRequest } from '../../http/cache/observation.ts';
 import { headerOf, hostOf } from '../../http/messages/messages.ts';
+import { trustSystem } from '../../platform/authorities.ts';
 import { VERSION } from '../../platform/version.ts';
 
 /** Limit on traced requests, because any client can ask for a trace. */
@@ -151,6 +152,7 @@ const contextOf = (parent: SpanContext | undefined) =>
 
 /** Returns an exporter that counts lost spans, and logs when the collector fails or recovers. */
 function createExporter(url: string, { log, metrics }: Deps): SpanExporter {
+  trustSystem();
   const exporter = new OTLPTraceExporter({ url, timeoutMillis: EXPORT_MS });
   let isFailing = false;
   return {

@@ -11,6 +11,7 @@ import type { Config } from '../../config/config.ts';
 import { tcpListeners } from '../../config/listeners.ts';
 import { printEndpoint } from '../../config/units.ts';
 import { Secrets, secretsDirectory } from '../../http/origins/secrets.ts';
+import { trustSystem } from '../../platform/authorities.ts';
 import {
   type Finding,
   failure,
@@ -102,7 +103,7 @@ async function probe({ origin, host, originTls }: Target): Promise<OriginProbe> 
       agent: false,
       // As in the daemon, the certificate must be valid for the URL, not for the Host header.
       servername: isIP(name.replace(/[[\]]/g, '')) ? '' : name,
-      ca: originTls?.ca,
+      ca: originTls?.ca ?? trustSystem(),
       signal: AbortSignal.timeout(PROBE_MS),
     });
     const [response] = (await once(request.end(), 'response')) as [IncomingMessage];

@@ -1,9 +1,10 @@
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import { connect, isIP, type Socket } from 'node:net';
-import { connect as connectTls, createSecureContext, getCACertificates, type SecureContext } from 'node:tls';
+import { connect as connectTls, createSecureContext, type SecureContext } from 'node:tls';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
+import { trustSystem } from '../../platform/authorities.ts';
 import { isPublicAddress } from './addresses.ts';
 import type { Server } from './attempt.ts';
 import { dialError } from './failures.ts';
@@ -101,8 +102,9 @@ export class OriginDialer {
 
   async #secure(plain: Socket, protocol: string, signal: AbortSignal): Promise<Socket> {
     const { tls: { name: host = this.#host, ca } = {}, named } = this.#server;
+    const usual = trustSystem();
     // The authorities of an origin replace those of the system. The hosts that it names may use either.
-    if (ca) this.#authorities ??= createSecureContext({ ca: named ? [ca, ...getCACertificates()] : ca });
+    if (ca) this.#authorities ??= createSecureContext({ ca: named ? [ca, ...usual] : ca });
     const session = this.#sessions.get(protocol);
     const socket = connectTls({
       socket: plain,

@@ -1,5 +1,5 @@
 import { createPrivateKey, hash, X509Certificate } from 'node:crypto';
-import { createSecureContext, getCACertificates } from 'node:tls';
+import { createSecureContext } from 'node:tls';
 import {
   CLOCK_TOLERANCE_MS,
   type Issued,
@@ -7,6 +7,7 @@ import {
 } from '../../../protocol/certificates/certificate.ts';
 import { covers } from '../../../protocol/cluster/charter/acme.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
+import { trustSystem } from '../../platform/authorities.ts';
 import { contextOptions, namesOf } from './certificates.ts';
 
 const parseChain = (pem: string): X509Certificate[] =>
@@ -54,9 +55,9 @@ export function inspectChain(
 
 let roots: readonly X509Certificate[] | undefined;
 
-/** Whether a chain that has passed `inspectChain` leads to an authority that Node trusts. */
+/** Whether a chain that has passed `inspectChain` leads to an authority that Node or the system trusts. */
 export function isTrusted(pem: string): boolean {
-  roots ??= getCACertificates().map((root) => new X509Certificate(root));
+  roots ??= trustSystem().map((root) => new X509Certificate(root));
   const chain = parseChain(pem);
   return roots.some((root) => chain.some((certificate) => isSignedBy(certificate, root)));
 }

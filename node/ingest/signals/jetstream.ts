@@ -2,6 +2,7 @@ import * as v from 'valibot';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
+import { trustSystem } from '../../platform/authorities.ts';
 import {
   type Connector,
   type ConnectorDeps,
@@ -189,6 +190,7 @@ export class JetstreamConnector implements Connector {
     const { clock, log } = this.#deps;
     this.#connectedAt = clock.monotonic();
     this.#receivedAt = this.#connectedAt;
+    trustSystem();
     const socket = new WebSocket(addressOf(this.#options.url, this.#cursor, clock.now() * 1000));
     this.#socket = socket;
     socket.addEventListener('open', () => {

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
+import { trustSystem } from '../../platform/authorities.ts';
 import { type Connector, type ConnectorDeps, ConnectorState, jittered, type Mention } from './connector.ts';
 
 export interface MastodonOptions {
@@ -87,6 +88,7 @@ async function fetchTrends(server: string, index: number, known: Page | undefine
   const etag = known?.etag;
   const offset = index === 0 ? '' : `&offset=${index * LINKS_MAX}`;
   const signal = AbortSignal.any([closing, AbortSignal.timeout(TIMEOUT_MS)]);
+  trustSystem();
   const response = await fetch(`${server}/api/v1/trends/links?limit=${LINKS_MAX}${offset}`, {
     headers: { accept: 'application/json', ...(etag === undefined ? {} : { 'if-none-match': etag }) },
     // Following redirects would let the server direct requests at internal addresses.

@@ -5,6 +5,7 @@ import { request } from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as v from 'valibot';
 import { coded, PresageError } from '../../../../protocol/core/errors.ts';
+import { trustSystem } from '../../../platform/authorities.ts';
 import { VERSION } from '../../../platform/version.ts';
 import { ORDER_URL_MAX } from '../holding-table.ts';
 
@@ -192,6 +193,7 @@ async function send(method: string, url: string, closing: AbortSignal, body?: st
     'user-agent': `Presage/${VERSION}`,
     ...(body !== undefined && { 'content-type': 'application/jose+json' }),
   };
+  trustSystem();
   try {
     const sent = request(url, { method, headers, signal: AbortSignal.any([closing, timeout]) });
     // After the head, errors also end the response. Without a listener, they would end the process.
