@@ -17,8 +17,8 @@ export interface PortProbe {
   readonly needsReady?: boolean;
 }
 
-/** `unknown` if the probe could not leave this machine. */
-export type ProbeOutcome = 'answered' | 'failed' | 'timeout' | 'unknown';
+/** `unknown` if the probe could not leave this machine, and `unroutable` if no route leads to the address. */
+export type ProbeOutcome = 'answered' | 'failed' | 'timeout' | 'unroutable' | 'unknown';
 
 /** Tries connections. No method rejects. */
 export interface Probes {
@@ -166,6 +166,7 @@ export class Prober {
   probePorts(targets: readonly ProbeTarget[], which: 'all' | 'new'): void {
     const known = this.#ports;
     const wanted = [...this.#wanted(targets)];
+    const own = targets.find(({ id }) => id === this.#self)?.addresses ?? [];
     this.#ports = new Map();
     for (const about of wanted) {
       const { target, probe } = about;
@@ -175,7 +176,9 @@ export class Prober {
       this.#ports.set(key, subject);
       if (subject.isRunning || (which === 'new' && subject.hasResult)) continue;
       const passed = this.#probes.port(probe).then((outcome) => {
-        if (outcome === 'unknown') return undefined;
+        // A PoP without IPv6 has no route to any such address. One that serves that family lacks it only to a wrong one.
+        const servesFamily = own.some((address) => address.includes(':') === probe.address.includes(':'));
+        if (outcome === 'unknown' || (outcome === 'unroutable' && !servesFamily)) return undefined;
         this.#context.metrics.count('dns_checks_total', {
           outcome: outcome === 'answered' ? outcome : 'failed',
         });

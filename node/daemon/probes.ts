@@ -14,8 +14,8 @@ const ORIGIN_MS = 4_000;
 const SILENT_MS = 2_000;
 /** The only HTTP status that fails a check of any server (RFC 9110 §15.6.4). */
 const UNAVAILABLE = 503;
-/** Local network errors, such as no route or no free port. */
-const LOCAL_ERRORS = new Set(['ENETUNREACH', 'EADDRNOTAVAIL', 'EMFILE', 'ENOBUFS', 'EAFNOSUPPORT', 'EINVAL']);
+/** Local network errors, such as no free port. */
+const LOCAL_ERRORS = new Set(['EADDRNOTAVAIL', 'EMFILE', 'ENOBUFS', 'EAFNOSUPPORT', 'EINVAL']);
 
 /** Connects to a port of a PoP the way clients do. Port 0 means that the PoP does not offer the service. */
 export async function probePort(
@@ -35,7 +35,7 @@ export async function probePort(
           .on('response', ({ statusCode }) => resolve(passes(statusCode) ? 'answered' : 'failed'))
           .end();
   probe.on('error', ({ code = '' }: NodeJS.ErrnoException) =>
-    resolve(LOCAL_ERRORS.has(code) ? 'unknown' : 'failed'),
+    resolve(code === 'ENETUNREACH' ? 'unroutable' : LOCAL_ERRORS.has(code) ? 'unknown' : 'failed'),
   );
   // After a stall of this process, the answer may be waiting to be read.
   const timer = setTimeout(() => setImmediate(resolve, 'timeout'), timeoutMs);
