@@ -38,7 +38,7 @@ export async function ingest(
 
   const send = async () => {
     if (waiting.length === 0) return;
-    const observations = waiting.map(({ route, ...observation }) => observation);
+    const observations = waiting.map(({ route, unknownResult, ...observation }) => observation);
     waiting = [];
     const params = { observations, ...(options.host !== undefined && { host: options.host }) };
     const result = await client.call('ingest', params, { timeoutMs: CALL_MS });

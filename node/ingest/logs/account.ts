@@ -17,6 +17,8 @@ export type Omission = keyof typeof REASONS;
 
 /** Clients are counted up to this number. */
 const CLIENTS_MAX = 1_000_000;
+/** Number of unknown cache results that a warning names. */
+const RESULTS_MAX = 5;
 /** From this number of requests on, it is suspicious if one network has this share of them. */
 const CROWDED = { requests: 100, share: 0.9 };
 
@@ -35,6 +37,7 @@ export class LogAccount {
   readonly #includesBypassed: boolean;
   readonly #leftOut = new Map<Omission, { lines: number; bytes: number }>();
   readonly #clients = new Map<string, number>();
+  readonly #unknownResults = new Set<string>();
   #used = 0;
   #usedBytes = 0;
 
@@ -47,7 +50,9 @@ export class LogAccount {
     return route === 'bypass' && this.#includesBypassed ? undefined : route;
   }
 
-  use({ client, bytes: sent }: LogEntry): void {
+  use({ client, bytes: sent, unknownResult }: LogEntry): void {
+    if (unknownResult && this.#unknownResults.size < RESULTS_MAX)
+      this.#unknownResults.add(unknownResult.slice(0, 40));
     this.#used += 1;
     this.#usedBytes += sent;
     const requests = this.#clients.get(client);
@@ -88,6 +93,9 @@ export class LogAccount {
       if (requests >= Math.max(CROWDED.requests, CROWDED.share * this.#used))
         yield `${percent(requests / this.#used)} of the requests come from the network of ${network}, and count for one region. ` +
           'If that is a load balancer, log the forwarded address, and name it with --format';
+    if (this.#unknownResults.size > 0)
+      yield `lines with these unknown cache results count as cacheable: ${[...this.#unknownResults].join(', ')}. ` +
+        'If they bypassed the cache, remove them from the log';
     const otherBytes = leftOut.reduce((sum, one) => sum + (one.reason === 'shield' ? 0 : one.bytes), 0);
     if (otherBytes > this.#usedBytes)
       yield `the result covers only ${percent(this.#usedBytes / (this.#usedBytes + otherBytes))} of the bytes in the log`;

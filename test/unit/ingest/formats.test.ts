@@ -1,5 +1,7 @@
 import { Readable } from 'node:stream';
 import { describe, expect, it } from 'vitest';
+import { LogAccount } from '../../../node/ingest/logs/account.ts';
+import type { LogEntry } from '../../../node/ingest/logs/formats/entry.ts';
 import { type LogFormat, readLog } from '../../../node/ingest/logs/log-reader.ts';
 
 const TIME = '17/May/2015:10:05:03 +0000';
@@ -57,9 +59,43 @@ describe('A log', () => {
     ['Bunny', bunny, 'BYPASS'],
     ['LanCache', lanCache, 'BYPASS'],
     ['Azure Front Door', azure, 'PRIVATE_NOSTORE'],
+    ['Azure, with the values of X-Cache,', azure, 'CONFIG_NOCACHE'],
     ['Fastly', fastly, 'HITPASS'],
   ])('of %s is detected, with the requests that bypassed the cache', async (_, line, bypass) => {
     expect(await read(`${line('HIT')}\n${line(bypass)}`)).toEqual([ENTRY, { ...ENTRY, route: 'bypass' }]);
+  });
+
+  it('causes a warning with a cache result whose meaning is unknown', async () => {
+    const account = new LogAccount();
+    for (const entry of await read(['TCP_REMOTE_HIT', 'SKIPPED', 'N/A'].map((one) => azure(one)).join('\n')))
+      account.use(entry as LogEntry);
+    expect(account.report().warnings).toEqual([expect.stringContaining('count as cacheable: SKIPPED.')]);
+  });
+
+  const akamai = {
+    reqTimeSec: `${ENTRY.at / 1000}`,
+    cliIP: ENTRY.client,
+    reqHost: 'a.example',
+    statusCode: '200',
+    bytes: '5',
+  };
+  it.each([
+    ['Akamai', JSON.stringify({ ...akamai, reqPath: 'a', queryStr: 'b=1' }), 'auto', ENTRY],
+    ['a mapping', JSON.stringify({ ...akamai, to: 'a.example/a?b=1' }), 'url=to', ENTRY],
+    [
+      'apt-cacher-ng',
+      `${ENTRY.at / 1000}|O|5|192.0.2.7|debrep/pool/a.deb`,
+      '$msec|O|$bytes_sent|$remote_addr|$uri',
+      { ...ENTRY, host: '', status: 0, url: '/debrep/pool/a.deb' },
+    ],
+    [
+      'a tunnel',
+      JSON.stringify({ ...akamai, to: 'a.example:443' }),
+      'url=to',
+      expect.stringContaining('no valid URL'),
+    ],
+  ])('of %s gets the first slash of a path, if it has one', async (_, line, format, expected) => {
+    expect(await read(line, format as LogFormat)).toEqual([expected]);
   });
 
   it('marks the requests at a shield, which would count twice', async () => {

@@ -21,6 +21,8 @@ export interface LogEntry {
   readonly referer?: string;
   /** Set if the log says that the request bypassed the cache, or that it came from another cache of the same CDN. */
   readonly route?: 'bypass' | 'shield';
+  /** The cache result, if its meaning is unknown. */
+  readonly unknownResult?: string;
 }
 
 /** Returns the entry of a line, or the reason why it is malformed. */
@@ -28,7 +30,14 @@ export type Parse = (line: string, defaultHost: string) => LogEntry | string;
 
 /** The cache results of nginx, Varnish, Fastly, Cloudflare and Azure for a response that no cache would store. */
 const BYPASSED =
-  /(?:^|[\s"=])(?:bypass|pass|hitpass|pipe|dynamic|private_nostore|cache_noconfig)(?:$|[\s"]|-(?:wait|cluster))/i;
+  /(?:^|[\s"=])(?:bypass|pass|hitpass|pipe|dynamic|private_nostore|cache_noconfig|config_nocache|uncacheable)(?:$|[\s"]|-(?:wait|cluster))/i;
+
+/** The cache results of a request that a cache has looked up, or of one without a result. */
+const CACHED =
+  /hit|miss|stale|expired|updating|revalidat|refresh|fetch|error|redirect|synth|^(?:none|unknown|n\/a|\d+)$/i;
+
+/** Whether the text of a field for cache results has a meaning that Presage does not know. */
+export const isUnknownResult = (text: string): boolean => !CACHED.test(text) && !BYPASSED.test(text);
 
 /** Returns the route that a cache result stands for, also among other fields. */
 export const routeOf = (text = ''): LogEntry['route'] => (BYPASSED.test(text) ? 'bypass' : undefined);

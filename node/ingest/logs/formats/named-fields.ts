@@ -4,6 +4,7 @@ import {
   isClientAddress,
   isLogTime,
   isSiteName,
+  isUnknownResult,
   type LogEntry,
   routeOf,
   splitRequestLine,
@@ -19,33 +20,36 @@ const names = (list: string) =>
 
 /**
  * The names of each field in W3C logs and in the JSON of nginx, Apache, Caddy, Traefik, Envoy, Kong, APISIX,
- * Cloudflare, Fastly, Azure, Google Cloud, LanCache and the Elastic Common Schema, in order of preference. General names
+ * Cloudflare, Fastly, Azure, Akamai, Google Cloud, LanCache and the Elastic Common Schema, in order of preference. General names
  * come last, because log shippers use `@timestamp`, `host` and `path` for themselves.
  */
 const NAMES = {
-  at: names(`at msec time_iso8601 time_local start_time started_at StartUTC EdgeStartTimestamp ts time timestamp
+  at: names(`at msec time_iso8601 time_local start_time started_at StartUTC EdgeStartTimestamp reqTimeSec ts time timestamp
     @timestamp datetime date_time beginrequest-utc time-local date`),
   // The sender of the request comes before the peer of the connection, which may be a load balancer.
-  client: names(`client client_ip request.client_ip client.ip clientip ClientIP ClientHost properties.clientIp
+  client:
+    names(`client client_ip request.client_ip client.ip clientip ClientIP ClientHost properties.clientIp cliIP
     http_cf_connecting_ip proxy_protocol_addr forwarded_for http_x_forwarded_for
     x_forwarded_for x-forwarded-for cs(x-forwarded-for) http_x_real_ip c-ip remote_addr remote_ip request.remote_ip
     request.remote_addr downstream_remote_address ClientAddr httpRequest.remoteIp source.ip source.address remote ip
     ip_address`),
   method: names(`request_method method request.method http.request.method RequestMethod ClientRequestMethod
-    httpRequest.requestMethod properties.httpMethod cs-method http_method verb`),
+    httpRequest.requestMethod properties.httpMethod reqMethod cs-method http_method verb`),
   /** Path and query as the client sent them. */
   target: names(`request_uri url url.original url.full request.url request.uri RequestPath ClientRequestURI
     httpRequest.requestUrl properties.requestUri cs-uri`),
   requestLine: names('request request_line http_request'),
   /** A path that may have been rewritten, or may be without its query. */
-  path: names('uri url.path request.path request_path ClientRequestPath cs-uri-stem path'),
-  query: names('args query_string url.query request.query cs-uri-query querystring request_query query'),
-  host: names(`http_host request.host request.headers.host authority url.domain RequestHost ClientRequestHost
+  path: names('uri url.path request.path request_path ClientRequestPath reqPath cs-uri-stem path'),
+  query: names(
+    'args query_string url.query request.query queryStr cs-uri-query querystring request_query query',
+  ),
+  host: names(`http_host request.host request.headers.host authority url.domain RequestHost ClientRequestHost reqHost
     x-host-header cs(host) cs(Host) cs-host request_host vhost host server_name`),
   /** These count only if their value looks like the name of a site. */
   site: names('domain site virtual_host'),
   status: names(`status status_code response_code response_status response.status http.response.status_code
-    DownstreamStatus EdgeResponseStatus httpRequest.status properties.httpStatusCode sc-status response code`),
+    DownstreamStatus EdgeResponseStatus httpRequest.status properties.httpStatusCode statusCode sc-status response code`),
   bytes:
     names(`body_bytes_sent http.response.body.bytes DownstreamContentSize EdgeResponseBodyBytes response_body_size
     bytes bytes_sent response_bytes response_size response_length sent_bytes bytes_out
@@ -117,29 +121,42 @@ export function entryOfRow(row: LogRow, defaultHost: string): LogEntry | string 
   // If the request line is garbage, a field called `path` is no substitute: it may name the log file.
   const isGarbage = typeof row.request === 'string' && !bareMethod && pick(row, 'path') === row.path;
   const targets = [pick(row, 'target'), request?.target];
-  const target =
+  const logged =
     targets.find((text) => text && isTarget(text)) ??
     (isGarbage ? undefined : pathAndQuery(row)) ??
     targets.find(Boolean);
-  if (target === undefined) return 'no URL';
+  if (logged === undefined) return 'no URL';
+  const host = pick(row, 'host') ?? [...valuesOf(row, 'site')].find(isSiteName);
+  // A request line is what the client has sent, so a slash is never missing there.
+  const target = logged === request?.target ? logged : withSlash(logged, host);
+  const result = pick(row, 'cache');
   const time = timeOf(row);
   const at = parseTime(time);
   if (time !== '' && Number.isNaN(at))
     return `no valid time: ${time.slice(0, 48)}; expected ISO 8601, such as 2015-05-17T10:05:03Z, or Unix time`;
-  return toLogEntry(
+  const entry = toLogEntry(
     {
       at,
       client: pick(row, 'client') ?? '',
       method: pick(row, 'method') ?? request?.method ?? bareMethod ?? 'GET',
       target,
-      host: pick(row, 'host') ?? [...valuesOf(row, 'site')].find(isSiteName),
+      host,
       status: countOf(pick(row, 'status')),
       bytes: countOf(pick(row, 'bytes')),
       referer: pick(row, 'referer'),
-      route: pick(row, 'isEdge')?.toLowerCase() === 'false' ? 'shield' : routeOf(pick(row, 'cache')),
+      route: pick(row, 'isEdge')?.toLowerCase() === 'false' ? 'shield' : routeOf(result),
     },
     defaultHost,
   );
+  return typeof entry === 'object' && result && isUnknownResult(result)
+    ? { ...entry, unknownResult: result }
+    : entry;
+}
+
+/** Completes a path that Akamai or apt-cacher-ng has logged. `*`, `host:443` and other schemes are no paths. */
+function withSlash(text: string, host: string | undefined): string {
+  if (isTarget(text) || /^\*$|^[\w+.-]+:(?:\/\/|\d+$)/.test(text)) return text;
+  return host && text.startsWith(`${host}/`) ? text.slice(host.length) : `/${text}`;
 }
 
 function timeOf(row: LogRow): string {
