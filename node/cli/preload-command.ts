@@ -33,7 +33,7 @@ function addSubcommands(group: Command, io: CommandIo, exit: (code: number) => v
   const start = command('start', 'Start a preload, or repeat one; the default', true)
     .argument(
       '<LIST>',
-      'File with URLs or lines of sha256sum, - for standard input, or the URL of such a file or an index',
+      'File with URLs or lines of sha256sum, - for standard input, or the URL of such a list, an index or a single file',
     )
     .option('--base <URL>', 'URL of the folder that the names in the file are relative to', folder)
     .option('--at <TIME>', 'Deadline, ISO 8601, or from now: +2h. Loading starts immediately', time)

@@ -123,7 +123,7 @@ async function unpacked(body: AsyncIterable<Uint8Array>): Promise<Body> {
   // Within a loop, so that the body is released.
   if (packer)
     for await (const _ of whole)
-      throw malformed(`it is compressed with ${packer}; publish it with gzip, xz or zstd too`);
+      throw noIndex(`it is compressed with ${packer}; publish it with gzip, xz or zstd too`);
   return whole;
 }
 

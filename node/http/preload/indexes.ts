@@ -35,7 +35,7 @@ export interface Skipped {
 
 /**
  * Adds what an index names to a draft, and what the indexes among these name. Clients also need the indexes themselves, so
- * those that can be stored are added too.
+ * those that can be stored are added too. A URL that is no index stands for itself.
  */
 export async function addIndex(
   draft: PreloadDraft,
@@ -62,10 +62,14 @@ export async function addIndex(
       for await (const file of filesOf(draft, named, deps, signal)) add(file);
     } catch (error) {
       const { code, message, data } = coded(error, 'INPUT_MALFORMED');
+      if (named.url === url && data.isNoIndex) {
+        draft.add(draft.describe(first, {}));
+        continue;
+      }
       // A mirror that lacks all lists is broken.
       if (named.isOptional && isLacking(data.status) && ++skipped.lacking < indexes.size - 1) continue;
       const usual =
-        'Check the URL. docs/guides/events.md#preload-files lists the formats that Presage reads.';
+        'Check the URL. docs/guides/events.md#preload-files lists the formats that Presage reads. To load only this file, pass its URL to `presage preload -`.';
       const remedy = code.startsWith('INPUT_') ? usual : data.remedy;
       throw new PresageError(code, `${named.url}: ${message}`, { remedy }, error);
     }
@@ -107,12 +111,15 @@ async function* filesOf(
     for await (const lines of linesOf(whole)) yield* lines.flatMap((line) => reader.read(line) ?? []);
     return;
   }
-  if (isReusable) draft.add(index);
   const probe: Probe = async (file) =>
     (await deps.files.probe(draft.describe(deps.locate(file), {}), signal)).status;
   const type = headers.filter(([name]) => name === 'content-type');
-  for await (const listed of readIndex(url, type, whole, probe))
+  for await (const listed of readIndex(url, type, whole, probe)) {
+    // Until then, it may turn out to be no index, which clients request with other headers.
+    if (isReusable && listed.length > 0) draft.add(index);
     yield* listed.filter(({ isExample }) => !isExample).map(namedOf);
+  }
+  if (isReusable) draft.add(index);
 }
 
 const namedOf = ({ hash, fields = [], fallbacks = [], ...file }: Listed): Named => ({

@@ -192,6 +192,23 @@ describe('presage release', { timeout: 180_000 }, () => {
     });
   });
 
+  it('takes a URL that is neither a list nor an index as a single file', async () => {
+    const [{ body }] = publish(origin, [3 * MIB], 'single') as [Published];
+    const bodies = {
+      'a.mp4': body,
+      'a.tar.gz': gzipSync(body),
+      'a.tar.bz2': 'BZh91',
+      'a.html': '<html>',
+      'a.json': '{}',
+    };
+    for (const [name, content] of Object.entries(bodies)) {
+      origin.put(`/v1/${name}`, Buffer.from(content));
+      const { out, err } = await preload(pop(0), [BASE + name, '--wait', '--json']);
+      expect(JSON.parse(out || err), name).toMatchObject({ files: 1, state: 'confirmed' });
+    }
+    expect(await missesOn(pop(1), [{ name: 'a.mp4', body, sha256: '' }])).toEqual([]);
+  });
+
   it('tells a PoP nothing about a site that does not allow it, and can be cancelled on any other', async () => {
     const [open, closed] = publish(origin, [100, 200], 'mixed') as [Published, Published];
     const list = `${BASE}${open.name}\nhttp://club.test/v1/${closed.name}\n`;
