@@ -99,7 +99,7 @@ export interface ReplicatorDeps
   readonly demand: DemandClock;
   /** Saves the utility of replicas. */
   save(): Promise<void>;
-  copied(request: ReplicationRequest, copy: Pick<Replica, 'key' | 'key16' | 'size'>): void;
+  copied(request: ReplicationRequest, copy: Replica): void;
   /** Returns the length of an epoch, real ms. */
   epochMs(): number;
   /** Returns the current tariff of this PoP's region. */

@@ -16,6 +16,7 @@ import type { HistoryRow } from '../../protocol/demand/history.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
 import type { Location } from '../../protocol/placement/location.ts';
 import type { ReplicaUtility } from '../../protocol/placement/replica-utility.ts';
+import type { ReplicationKind } from '../../protocol/placement/replication-accounts.ts';
 import type { IssuedPurge } from '../../protocol/purge/invalidation/purge.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import type { Verify } from '../../protocol/purge/notices/notice.ts';
@@ -159,6 +160,8 @@ export interface ReplicationPort extends WarmingSources {
     name: Pick<Replica, 'key' | 'key16'>,
     options: ReplicationOptions,
   ): Promise<Replica | undefined>;
+  /** Reports a finished replication. The size of the replica includes its slices. */
+  copied?(kind: ReplicationKind, replica: Replica): void;
   /** Whether other PoPs could serve a replica to their clients. */
   isShareable(replica: Replica): boolean;
 }

@@ -84,7 +84,9 @@ export function replicatorDeps(
         },
       );
     },
-    copied: (request, { key16, key, size }) => {
+    copied: (request, replica) => {
+      const { key16, key, size } = replica;
+      replication.copied?.(request.kind, replica);
       const source = sourceOf(request);
       forecaster.tell({ type: 'mirrored', size, source });
       events.emit('mirror', { key16, key, size, source, region: null });

@@ -8,7 +8,7 @@ import { RETIRED_KEYS } from '../config/retired.ts';
 import { findCommit } from '../platform/commit.ts';
 import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
-import { arrangeHelp } from './command-groups.ts';
+import { arrangeHelp, usageHint } from './command-groups.ts';
 import { type DaemonOptions, integer, repeated, SERVICE_SOURCES, withDaemon } from './daemon-options.ts';
 import { withLogOptions } from './log-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
@@ -131,7 +131,7 @@ function createProgram(io: CommandIo, args: readonly string[]): Command {
     .helpOption('-h, --help', 'Print this help')
     .helpCommand('help [command]', 'Print the help of a command')
     .showSuggestionAfterError()
-    .showHelpAfterError('Use --help to list commands and options.')
+    .showHelpAfterError(usageHint(args[0]))
     .exitOverride()
     .configureOutput({
       writeOut: (text) => io.stdout.write(text),

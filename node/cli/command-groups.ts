@@ -42,6 +42,21 @@ const DAILY: Readonly<Record<string, string>> = {
   doctor: 'Check the setup of this machine: ports, clock, origins and DNS',
 };
 
+/** What other CDNs call our commands. Commander suggests only similar spellings. */
+const SYNONYMS: Readonly<Record<string, readonly string[]>> = {
+  preload: ['warm', 'warmup', 'prewarm', 'preheat', 'prefetch', 'push'],
+  purge: ['invalidate', 'ban', 'flush', 'clear', 'evict'],
+  apply: ['reload', 'deploy'],
+  tail: ['log', 'logs'],
+  status: ['health', 'stats'],
+};
+
+/** Returns the line that follows a usage error in a command line that starts with `word`. */
+export function usageHint(word = ''): string {
+  const meant = Object.keys(SYNONYMS).find((name) => SYNONYMS[name]?.includes(word));
+  return meant ? `Use \`presage ${meant}\`: ${DAILY[meant]}.` : 'Use --help to list commands and options.';
+}
+
 const FOOTER = `\`presage help --all\` lists all commands, and \`presage COMMAND --help\` describes
 one. Commands for the cluster also work beside the folder \`operator\`, on any
 computer. \`presage --version\` prints the version.

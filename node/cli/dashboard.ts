@@ -1,5 +1,6 @@
 import type { RpcCaller } from '../admin/rpc/client.ts';
 import { dashboardLink } from '../admin/rpc/dashboard-link.ts';
+import type { CallContext } from '../admin/rpc/methods/method.ts';
 import { type CommandIo, jsonText } from '../platform/terminal.ts';
 import { type DaemonOptions, dataDirOf } from './daemon-options.ts';
 import { remoteDirectory, withClient } from './pop-client.ts';
@@ -40,7 +41,10 @@ async function forwarded(client: RpcCaller) {
     .map((name) => ({
       ...METHODS[name],
       name,
-      call: (params: unknown, { signal }: { signal: AbortSignal }) =>
-        client.call(name, params as never, { signal }),
+      async call(params: unknown, { signal, isReadOnly }: CallContext) {
+        const result = await client.call(name, params as never, { signal });
+        // The PoP sees the operator's key, and not the token of the page.
+        return name === 'overview' ? { ...result, readOnly: isReadOnly } : result;
+      },
     }));
 }

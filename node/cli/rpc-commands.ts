@@ -96,11 +96,13 @@ function addCommand<M extends MethodName>(
     command.addOption(option.makeOptionMandatory(required.includes(parameter)));
   }
   if (spec.verbose) command.option('--verbose', spec.verbose);
+  if (spec.hasProblems)
+    command.option('--check', 'Exit with 1 if this or another PoP, a site or an origin has a problem');
   if (spec.follow) command.option('--count <N>', 'Stop after this many lines', integer(1));
   (command.parent?.parent ? command.parent : command).helpGroup(HEADINGS[spec.section]);
   const isLocal = METHODS[method].rights === 'local';
   (isLocal ? withLocalDaemon : withDaemon)(command).action(async (...given) => {
-    const { config, dataDir, dir, on, via, json, verbose, count, ...options } = given.at(-2);
+    const { config, dataDir, dir, on, via, json, verbose, check, count, ...options } = given.at(-2);
     const call = { ...options, ...Object.fromEntries(parameters.map((key, at) => [key, given[at]])) };
     const daemon = { config, dataDir, dir, on, via, json, preferred: spec.subject?.(call) };
     if (isLocal && remoteDirectory(daemon, io) !== undefined)
@@ -127,7 +129,7 @@ function addCommand<M extends MethodName>(
     );
     const remark = json ? undefined : spec.remark?.(result);
     if (remark) io.stderr.write(`${remark}\n`);
-    exit(spec.exit?.(result, call) ?? 0);
+    exit(check && spec.hasProblems?.(result) ? 1 : (spec.exit?.(result, call) ?? 0));
   });
 }
 

@@ -7,7 +7,7 @@ import type { Replica } from '../../protocol/core/replica.ts';
 import { sliceOf } from '../../protocol/core/slices.ts';
 import { transferMs } from '../../protocol/placement/miss-cost.ts';
 import type { ReplicaUtility } from '../../protocol/placement/replica-utility.ts';
-import type { UnusedReplica } from '../../protocol/placement/replication-accounts.ts';
+import type { ReplicationKind, UnusedReplica } from '../../protocol/placement/replication-accounts.ts';
 import type { FetchedAhead, ServedRequest } from '../http/cache/observation.ts';
 
 /** Number of fetches that are remembered until the first use of their replica. */
@@ -16,7 +16,12 @@ const FETCHES_MAX = 20_000;
 /** Times are monotonic ms. */
 interface Fetch {
   readonly startedAt: number;
-  ended?: { readonly at: number; readonly size: number; readonly isFromOrigin: boolean };
+  ended?: {
+    readonly at: number;
+    readonly size: number;
+    readonly bytes: number;
+    readonly isFromOrigin: boolean;
+  };
 }
 
 type Utility = Pick<ReplicaUtility, 'fetchTimes' | 'firstUse' | 'missMs'>;
@@ -44,7 +49,7 @@ export class Gains {
       if (!fetched || sliceOf(fetched.replica.key)) this.#fetches.delete(key16);
       if (!fetched) return;
       const { replica, bytes, isFromOrigin } = fetched;
-      fetch.ended = { at: clock.monotonic(), size: replica.size, isFromOrigin };
+      fetch.ended = { at: clock.monotonic(), size: replica.size, bytes, isFromOrigin };
       // A parent enters what it fetches from the origin for this PoP.
       const figure = replica.provenance ? 'replicatedPeerBytes' : 'replicatedOriginBytes';
       this.ledger.add(replica.site, clock.now(), { [figure]: bytes });
@@ -58,6 +63,13 @@ export class Gains {
       key16,
       done.catch(() => undefined),
     );
+  }
+
+  /** Enters the reason for a replica. Its size includes its slices, whose fetches do not know that reason. */
+  copied(kind: ReplicationKind, { key16, site, size }: Replica): void {
+    const fetch = this.#fetches.get(key16)?.ended;
+    const wasRevalidated = fetch?.bytes === 0 && fetch.size === size;
+    if (!wasRevalidated) this.ledger.add(site, this.#world.clock.now(), { [`${kind}Bytes`]: size });
   }
 
   /** Enters a miss, or the first use of a proactive replica. */
@@ -92,6 +104,7 @@ export class Gains {
     this.ledger.add(site.id, clock.now(), {
       uses: 1,
       [replica.account.kind]: Math.max(miss.ms - durationMs, headMs),
+      [`${replica.account.kind}Used`]: replaced,
       replacedOriginBytes: miss.originChance * replaced,
       replacedPeerBytes: (1 - miss.originChance) * replaced,
     });

@@ -544,6 +544,7 @@ const copyingOf = (config: PopConfig, edge: Edge, puller: Puller, gains: Gains):
     if (request.source !== 'client') gains.pulling(request.key16, stored);
     return stored;
   },
+  copied: (kind, replica) => gains.copied(kind, replica),
   isShareable: (replica) => edge.parse(replica).isReusable,
   clientHeadersOf: (replica) => edge.parse(replica).clientHeaders,
   repeatableMs: (site, replica) => edge.replication.repeatableMs(site, replica),

@@ -105,7 +105,7 @@ describe("The operator's directory", () => {
       client.call('gain', {}),
       client.call('top', {}),
     ]);
-    expect(overview.pops).toHaveLength(3);
+    expect([overview.pops.length, overview.readOnly]).toEqual([3, true]);
     await expect(client.call('purge', { tag: 'a' })).rejects.toMatchObject({ code: 'RPC_READ_ONLY' });
     await expect(rpcClient({ url, token: 'wrong' }).call('overview', {})).rejects.toMatchObject({
       code: 'RPC_UNAUTHORISED',

@@ -42,16 +42,20 @@ export function clusterProblems(
   const losses = lost.map((pop) =>
     loss(pop, awaited.has(pop.id) ? ['Purges wait for it.', ...quorum] : quorum),
   );
-  return [
-    ...failingSites(pops, now).map((failing) => failure(failing, pops.length)),
-    ...(isIsolated(pops) ? [isolation(lost, self, quorum)] : losses),
-    ...incompatible.map(leftBehind),
-    // A row has one sentence, so PoPs share it only if all details are equal.
-    ...[...Map.groupBy(causes, ({ what }) => what).values()].map((group): OverviewProblem => {
+  // A row has one sentence, so PoPs share it only if all details are equal.
+  const warnings = (some: typeof causes) =>
+    [...Map.groupBy(some, ({ what }) => what).values()].map((group): OverviewProblem => {
       const { what, since, effect, remedy } = group.reduce((a, b) => (b.since < a.since ? b : a));
       const names = group.map(({ name }) => name);
       return { severity: 'warning', pops: names, what: `${listed(names)}: ${what}`, since, effect, remedy };
-    }),
+    });
+  return [
+    ...failingSites(pops, now).map((failing) => failure(failing, pops.length)),
+    // Other PoPs stand in for a lost one, but nothing stands in for an origin.
+    ...warnings(causes.filter(({ code }) => code === 'ORIGIN_DOWN')),
+    ...(isIsolated(pops) ? [isolation(lost, self, quorum)] : losses),
+    ...incompatible.map(leftBehind),
+    ...warnings(causes.filter(({ code }) => code !== 'ORIGIN_DOWN')),
     ...running.filter((pop) => pop.isSilent && !incompatible.includes(pop)).map(silence),
     ...pops.filter(({ isIndirect }) => isIndirect).map((pop) => brokenLink(pop, self)),
     ...pops.filter(({ state }) => state === 'drained').map((pop) => maintenance(pop, now)),

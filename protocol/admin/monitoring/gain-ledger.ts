@@ -17,9 +17,13 @@ export const DAY_MS = 86_400_000;
 export const DAYS_MAX = 28;
 const FIGURES_MAX = 64;
 
-/** The RPC method `gain` describes the figures. A kind of replication names the time that it has saved, ms. */
+/**
+ * The RPC method `gain` describes the figures. A kind of replication names the time that it has saved, ms.
+ * With `Bytes` it names the size of its replicas, and with `Used` the size of those that a client has requested.
+ */
 export type GainFigure =
   | ReplicationKind
+  | `${ReplicationKind}${'Bytes' | 'Used'}`
   | 'requests'
   | 'waitMs'
   | 'originBytes'

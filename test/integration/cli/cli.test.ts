@@ -281,6 +281,7 @@ describe('runCli', () => {
   it.each([
     [['simulate', '--log', 'a.log', '--ttl', '1h', '--lifetime', '1h'], 'cannot be used with'],
     [['statsu'], 'Did you mean status?'],
+    [['warm', 'https://a.example/'], 'Use `presage preload`'],
     [['status', '--jsn'], '--json'],
     [['epochs', '--limit', 'x'], 'whole number'],
     [['forecast'], 'missing required argument'],

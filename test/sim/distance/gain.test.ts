@@ -28,6 +28,8 @@ it('enters an unused replica as a cost, and its first use as the miss that it re
   await cluster.wait(15_000);
   const unused = await gain();
   expect(unused.summary).toMatch(/^Nothing was gained: .* more/);
+  expect(unused.summary).toMatch(/no client has requested yet: .* through announcements\.$/);
+  expect(unused.total.costs).toEqual([{ kind: 'announcement', unusedBytes: 2 * SIZE }]);
   expect(unused.total.replicated.originBytes + unused.total.replicated.peerBytes).toBe(2 * SIZE);
 
   // Two clients at once are one first use.
@@ -35,6 +37,7 @@ it('enters an unused replica as a cost, and its first use as the miss that it re
   await cluster.get(path, FAR);
   const { total, sites, days, summary } = await gain();
   expect(total).toMatchObject({ uses: 1, kinds: [{ kind: 'announcement' }] });
+  expect(total.costs).toEqual([{ kind: 'announcement', unusedBytes: SIZE }]);
   expect(total.savedMs / ORIGIN_MS[FAR]!).toBeCloseTo(1, 1);
   expect(total.replaced.originBytes + total.replaced.peerBytes).toBe(SIZE);
   expect([sites[0]?.savedMs, days.at(-1)?.savedMs]).toEqual([total.savedMs, total.savedMs]);

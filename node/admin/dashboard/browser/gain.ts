@@ -7,7 +7,7 @@ import { query, whenLoaded } from './query.ts';
 type Figures = Omit<Gain['sites'][number], 'site'>;
 
 const BUSIEST = 5;
-const FIGURES = ['Requests', 'Waited', 'Saved', 'Less waiting', 'From origins', 'Between PoPs'];
+const FIGURES = ['Requests', 'Waited', 'Time saved', 'Less waiting', 'From origins', 'Between PoPs'];
 const dayFormat = new Intl.DateTimeFormat('en', { month: 'short', day: 'numeric', timeZone: 'UTC' });
 
 /** What replication has gained and cost in the last week, for all sites or one. */

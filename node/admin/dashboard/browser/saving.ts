@@ -28,7 +28,7 @@ export function savingSection(overview: Overview, pop?: string): Markup {
   const fetched = originBytes + peerBytes;
   const sources = peerBytes > 0 ? 'origins and other PoPs' : 'origins';
   return section(
-    sentBytes > fetched ? `Saved ${percent(1 - fetched / sentBytes, 1)} of the bytes` : 'Saved',
+    sentBytes > fetched ? `Saved ${percent(1 - fetched / sentBytes, 1)} of the bytes` : 'Saved no bytes',
     traffic.result && `Clients got ${size(sentBytes)}, and ${sources} sent ${size(fetched)}.`,
     whenLoaded(traffic, (history) => chart(history, pop !== undefined, markersOf(overview))),
     html`<select id="range" aria-label="Time shown">${options}</select>`,

@@ -44,6 +44,8 @@ export interface MethodCommand<Call, Result> {
   readonly options?: { readonly [Name in keyof Call]?: string };
   /** Help text of `--verbose`, if `print` has more to show. */
   readonly verbose?: string;
+  /** Whether a result has problems. If set, the option `--check` makes them an exit code. */
+  readonly hasProblems?: (result: Result) => boolean;
   /** Line for standard error before a call that takes long. */
   readonly progress?: (params: Call) => string | undefined;
   /** Text for standard error after the call, if standard output must have only the result. May be empty. */

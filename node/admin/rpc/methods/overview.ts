@@ -113,7 +113,10 @@ export const overview = method({
   rights: 'read',
   params: v.strictObject({}),
   result,
-  command: { section: 'monitoring' },
+  command: {
+    section: 'monitoring',
+    hasProblems: ({ problems }) => problems.some(({ severity }) => severity !== 'planned'),
+  },
 
   run: async (
     _params,

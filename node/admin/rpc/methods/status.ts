@@ -21,7 +21,7 @@ import type { CheckResults, CheckSource } from '../results/checks.ts';
 import { failingSitesOf, type Reported } from '../results/clients.ts';
 import { type DrainNeeds, drainStateOf } from '../results/drain-state.ts';
 import { prefetchUnsetOf } from '../results/prefetch.ts';
-import { printStatus, type Status, statusResult } from '../results/status.ts';
+import { hasProblems, printStatus, type Status, statusResult } from '../results/status.ts';
 import { type UnsharedNeeds, unsharedOf } from '../results/unshared.ts';
 import { warmingOf } from '../results/warming.ts';
 import { ASK_MS, method } from './method.ts';
@@ -71,7 +71,11 @@ export const status = method({
   params: v.strictObject({}),
   result: statusResult,
   print: printStatus,
-  command: { section: 'monitoring', verbose: 'Also show all limits, the threads and further figures' },
+  command: {
+    section: 'monitoring',
+    verbose: 'Also show all limits, the threads and further figures',
+    hasProblems,
+  },
 
   async run(_params, daemon: Needs): Promise<Status> {
     const { actors, network, metrics, clock, demand, store, trainer } = daemon;

@@ -55,6 +55,15 @@ const figures = {
     }),
     'The kinds of replication that have saved time, the greatest first',
   ),
+  costs: v.optional(
+    list(
+      v.object({
+        kind: choice(REPLICATION_KINDS, 'Reason for the replicas'),
+        unusedBytes: count('Size of its replicas, less that of those that got their first request, bytes'),
+      }),
+      'The kinds of replication that have cost bytes, the greatest first. PoPs up to release 0.5.0 do not report them',
+    ),
+  ),
   uses: count('Proactive replicas that got their first request'),
   replicated: bySource('What replication fetched'),
   replaced: bySource(
@@ -71,7 +80,7 @@ const period = v.object({
 });
 
 export const gainResult = v.object({
-  summary: text('`total` in two sentences; the wording may change'),
+  summary: text('`total` in a few sentences; the wording may change'),
   total: v.pipe(
     period,
     v.description('Sums over all days up to now, and all sites or the one that was asked for'),
@@ -111,6 +120,9 @@ export function gainFigures(tally: GainTally): Figures {
     savedMs,
     savedShare: savedMs / (of('waitMs') + savedMs || 1),
     kinds,
+    costs: REPLICATION_KINDS.map((kind) => ({ kind, unusedBytes: of(`${kind}Bytes`) - of(`${kind}Used`) }))
+      .filter(({ unusedBytes }) => unusedBytes > 0)
+      .sort((a, b) => b.unusedBytes - a.unusedBytes),
     uses: of('uses'),
     replicated: { peerBytes: of('replicatedPeerBytes'), originBytes: of('replicatedOriginBytes') },
     replaced: { peerBytes: of('replacedPeerBytes'), originBytes: of('replacedOriginBytes') },
@@ -153,14 +165,22 @@ function costOf(all: Figures): string {
     amount === 0 ? 'nothing more' : `${bytes(Math.abs(amount))} ${amount > 0 ? 'more' : 'less'}`;
   const without = all.originBytes - originBytes;
   const share = originBytes !== 0 && without > 0 ? ` (${percent(Math.abs(originBytes) / without)})` : '';
-  return `For that, origins sent ${change(originBytes)}${share}, and PoPs sent each other ${change(peerBytes)}.`;
+  const causes = [...Map.groupBy(all.costs ?? [], ({ kind }) => CAUSES[kind])]
+    .map(([cause, some]) => ({ cause, size: some.reduce((sum, one) => sum + one.unusedBytes, 0) }))
+    .sort((a, b) => b.size - a.size)
+    .map(({ cause, size }) => `${bytes(size)} through ${cause}`);
+  const why =
+    causes.length > 0 && Math.max(originBytes, peerBytes) > 0
+      ? ` The cost is in replicas that no client has requested yet: ${new Intl.ListFormat('en').format(causes)}.`
+      : '';
+  return `For that, origins sent ${change(originBytes)}${share}, and PoPs sent each other ${change(peerBytes)}.${why}`;
 }
 
 /** Formats rows of the account. `title` names the first column. */
 export function gainTable(title: string, rows: readonly (readonly [name: string, Figures])[]): string {
   const signed = (amount: number) => `${amount > 0 ? '+' : amount < 0 ? '-' : ''}${bytes(Math.abs(amount))}`;
   return table(
-    [title, '>requests', '>waited', '>saved', '>less waiting', '>from origins', '>between PoPs'],
+    [title, '>requests', '>waited', '>time saved', '>less waiting', '>from origins', '>between PoPs'],
     rows.map(([name, one]) => [
       name,
       one.requests,

@@ -195,6 +195,17 @@ export const statusResult = v.object({
 });
 export type Status = v.InferOutput<typeof statusResult>;
 
+/** A drain is planned, so it is no problem. Until its restart, the daemon may run a release that has only `lacks`. */
+export const hasProblems = ({
+  lacks,
+  failingSites: failing = [],
+  problems = [],
+  clusterHealth: health,
+}: Status): boolean =>
+  lacks.length + failing.length > 0 ||
+  originLine(problems) !== undefined ||
+  health?.problems.some(({ severity }) => severity !== 'planned') === true;
+
 export function printStatus(found: Status, isVerbose = false): string {
   // Scripts take an empty `lacks` for health, so a step that an upgrade leaves to the operator is not in it.
   const steps = found.problems?.filter(({ code }) => code === 'POP_CERTIFICATE_LIMITED') ?? [];
@@ -206,6 +217,7 @@ export function printStatus(found: Status, isVerbose = false): string {
   const rows = [...servedRows(found), ...identityRows(found), ...activityRows(found)];
   const isDetail = (name: string) => DETAILS.has(name) || (found.mode === 'alone' && CLUSTER_ROWS.has(name));
   const limits = isVerbose ? found.limits : found.limits.filter(needsAttention);
+  const heading = (text: string) => (found.cluster === null ? [''] : ['', printable(text)]);
   return [
     ...firstLines(found).map(printable),
     ...problems,
@@ -215,8 +227,8 @@ export function printStatus(found: Status, isVerbose = false): string {
     ),
     ...unsharedLines(found.unshared),
     ...printChecks(found.checks, true).flatMap((paragraph) => ['', paragraph]),
-    ...(found.gain ? ['', ...gainLines(found.gain)] : []),
-    '',
+    ...(found.gain ? [...heading('All PoPs:'), ...gainLines(found.gain)] : []),
+    ...heading(`Only ${found.name}, since its start ${span(found.now - found.startedAt)} ago:`),
     fields(rows.filter(([name]) => isVerbose || !isDetail(name))),
     ...(found.httpThreads.length === 0 || !isVerbose ? [] : ['', httpThreadsTable(found.httpThreads)]),
     ...(limits.length === 0 ? [] : ['', limitsTable(limits)]),

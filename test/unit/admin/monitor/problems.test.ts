@@ -62,6 +62,14 @@ const lost = (name: string) => pop(name, { state: 'lost', isUp: false });
 const problems = (...pops: MonitoredPopState[]) => clusterProblems(pops, 'a', 0);
 
 describe('Problems of the cluster', () => {
+  it('begin with a dead origin, even while a PoP is lost', () => {
+    const down = report([problem('ORIGIN_DOWN', 'the origin of www does not respond', 'check it', 'www')]);
+    const pops = [pop('a', { report: down }), pop('b', { report: down }), lost('c')];
+    expect(headlineOf(pops, problems(...pops), 0).problem).toBe(
+      'a and b: the origin of www does not respond.',
+    );
+  });
+
   it('have one row for a PoP that cannot follow, however many PoPs report it', () => {
     const reporting = { report: report([LEFT_BEHIND]) };
     const rows = problems(
