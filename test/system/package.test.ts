@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
-import { mkdirSync, readdirSync, symlinkSync } from 'node:fs';
-import { join } from 'node:path';
+import { globSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { VERSION } from '../../node/platform/version.ts';
 import { awaitReady, http, scratch } from '../e2e/daemon.ts';
@@ -8,6 +8,19 @@ import { bodyOf, startOrigin } from '../e2e/origin.ts';
 import { execute, ROOT } from '../support/package.ts';
 import { freePort } from '../support/ports.ts';
 import { findProgram, installed } from '../support/programs.ts';
+
+/** What the build writes. The libraries in its scripts are those of package.json, with their own. */
+const GENERATED =
+  /^(?:chunks\/.*\.js|bin\/presage|node\/platform\/commit\.txt|share\/(?:man|bash-completion|zsh|fish)\/.*|share\/doc\/presage\/copyright)$/;
+/** The packages with one binary each, and who else has code or data in it. A new one must be examined. */
+const IN_BINARIES: Readonly<Record<string, readonly string[]>> = {
+  'Node.js': ['OpenSSL', 'V8'],
+  'classic-level': ['The LevelDB Authors', 'snappy/COPYING'],
+  'sodium-native': ['Frank Denis', 'Colin Percival', 'libjstl'],
+  koffi: ['Niels Martign', 'node-addon-api'],
+  'msgpackr-extract': ['Kris Zyp'],
+  'dbip-country-mmdb': ['DB-IP.com', 'creativecommons.org/licenses/by/4.0'],
+};
 
 describe.runIf(installed('dpkg-deb'))('The unpacked package', () => {
   const directory = scratch(afterAll);
@@ -48,5 +61,52 @@ describe.runIf(installed('dpkg-deb'))('The unpacked package', () => {
     for (const page of ['/', '/dashboard/main.js', '/dashboard/page.css'])
       expect((await http({ url: `http://${rpc}${page}` })).status).toBe(200);
     expect(await pop.stop()).toBe(0);
+  });
+
+  it('has a notice for every file of someone else', async () => {
+    const [, ...parts] = readFileSync(at('usr/share/doc/presage/copyright'), 'utf8').split(
+      /^=== (\S+) .*===$/m,
+    );
+    const noticeOf = (name: string) =>
+      parts.find((_, index) => index % 2 === 1 && parts[index - 1] === name) ?? '';
+    const expectNotice = (name: string, reason: string) =>
+      expect(noticeOf(name), `${name}, for ${reason}`).toMatch(/copyright|licen[cs]e|passed on under/i);
+    const own = new Set(
+      (
+        await execute('git', ['ls-files', '--cached', '--others', '--exclude-standard'], { cwd: ROOT })
+      ).stdout.split('\n'),
+    );
+    const files = globSync('**', { cwd: at('presage') }).filter((file) =>
+      statSync(at('presage', file)).isFile(),
+    );
+    const binaries: string[] = [];
+    for (const file of files) {
+      const [, library] = /.*node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(file) ?? [];
+      const owner = file.startsWith('libexec/') ? 'Node.js' : library;
+      if (owner) expectNotice(owner, file);
+      else if (!own.has(file.replace('share/doc/presage/', '').replace(/\.js$/, '.ts')))
+        expect(file).toMatch(GENERATED);
+      if (owner && /\.(?:node|wasm|so|mmdb)$|\/node$/.test(file)) binaries.push(owner);
+    }
+    expect(binaries.map((name) => basename(name).replace(/-linux-.*/, '')).sort()).toEqual(
+      Object.keys(IN_BINARIES).sort(),
+    );
+    for (const name of binaries)
+      for (const holder of IN_BINARIES[basename(name).replace(/-linux-.*/, '')]!)
+        expect(noticeOf(name.replace(/.*\/(.*)-linux-.*/, '$1')), name).toContain(holder);
+    const { dependencies } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
+    for (const name of Object.keys(dependencies))
+      expectNotice(
+        JSON.parse(readFileSync(join(ROOT, 'node_modules', name, 'package.json'), 'utf8')).name,
+        'the bundle',
+      );
+    expect(noticeOf('xz-decompress')).toContain('Igalia');
+    expectNotice('GeoNames', 'the centers of population');
+  });
+
+  it('has checksums that match', async () => {
+    expect((await execute('sha256sum', ['--check', 'SHA256SUMS'], { cwd: directory })).stdout).toMatch(
+      /tar\.gz: OK.*deb: OK/s,
+    );
   });
 });

@@ -1,4 +1,4 @@
-# Machines with SSH, systemd and Node. Behind NAT, also set presage_local_address.
+# Machines with SSH, Python and systemd. Behind NAT, also set presage_local_address.
 pops:
   vars:
     ansible_host: "{{ presage_address }}"

@@ -3,7 +3,7 @@ presage_cluster: cdn
 # On your computer. Back up the operator's directory, and keep it out of git.
 presage_operator: "{{ playbook_dir }}/operator"
 presage_charter: "{{ playbook_dir }}/charter.toml"
-presage_package: "{{ playbook_dir }}/presage.tgz"
+presage_package: "{{ playbook_dir }}/presage.tar.gz"
 
 # On the PoPs. The platform is the folder with the tasks that install and start Presage.
 presage_platform: systemd

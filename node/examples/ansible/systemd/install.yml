@@ -3,7 +3,7 @@
     { name: "{{ presage_user }}", system: true, create_home: false, shell: /usr/sbin/nologin }
 
 - name: Copy the package
-  ansible.builtin.copy: { src: "{{ presage_package }}", dest: /var/cache/presage.tgz, mode: "644" }
+  ansible.builtin.copy: { src: "{{ presage_package }}", dest: /var/cache/presage.tar.gz, mode: "644" }
   register: package
 
 # The mark comes last, so that the next run repeats an installation that has failed.
@@ -12,8 +12,9 @@
     cmd: |
       set -e
       rm -f /var/cache/presage.installed-*
-      npm install --global --ignore-scripts --no-audit /var/cache/presage.tgz
-      cp "$(npm root --global)/presage/node/examples/systemd/presage.service" /etc/systemd/system/
+      tar -xf /var/cache/presage.tar.gz -C /opt
+      ln -sf /opt/presage/bin/presage /usr/bin/
+      cp /opt/presage/node/examples/systemd/presage.service /etc/systemd/system/
       touch /var/cache/presage.installed-{{ package.checksum }}
     creates: /var/cache/presage.installed-{{ package.checksum }}
   register: installed
