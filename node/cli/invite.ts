@@ -52,7 +52,7 @@ type Report = (line: string) => void;
 export function inviteCommand(command: Command, io: CommandIo): void {
   command
     .description(
-      'Print the token with which a further machine joins: `presage start --service --join - <<< TOKEN`. The first time, run this beside ' +
+      'Print the token with which a further machine joins: `presage start --service --join -`. The first time, run this beside ' +
         'your standalone PoP. It founds a cluster in --dir, restarts once, and keeps its sites, cache and certificates. ' +
         'A new region is added to the charter; without one, the PoP gets its own. The token is as secret as the key of the PoP.',
     )
@@ -88,7 +88,7 @@ export function inviteCommand(command: Command, io: CommandIo): void {
         const token = (await readFile(path, 'utf8')).trim();
         io.stdout.write(`${options.json ? jsonText({ ...certificate, token, path, founded }) : token}\n`);
         report(
-          `The token is also in ${path}. Keep it secret. On ${pop.name}, run: sudo presage start --service --join - <<< TOKEN`,
+          `The token is also in ${path}. Keep it secret. On ${pop.name}, run \`sudo presage start --service --join -\`, and paste it.`,
         );
       }
     },

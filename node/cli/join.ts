@@ -2,7 +2,6 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { accessSync, constants, existsSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
-import { text as readAll } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import { stringify } from 'smol-toml';
 import {
@@ -17,10 +16,11 @@ import { popIdOf } from '../../protocol/cluster/membership/pop-key.ts';
 import { coded, PresageError } from '../../protocol/core/errors.ts';
 import { type Membership, writePrivate } from '../cluster/files.ts';
 import { type Config, loadConfig } from '../config/config.ts';
-import { CONFIG_FILE, MEMBERSHIP_FOLDER, meansService, SERVICE } from '../config/implied.ts';
+import { CONFIG_FILE, MEMBERSHIP_FOLDER, meansService, SERVICE, serviceDataDir } from '../config/implied.ts';
 import { bootstrapOf, filesOf, saveSettings } from '../p2p/joining/enrollment.ts';
 import { peerAddress } from '../p2p/joining/invitations.ts';
 import { FILES, filesIn, PopDirectory } from '../p2p/joining/pop-directory.ts';
+import { readToken } from '../p2p/joining/token-input.ts';
 import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import {
   changesOf,
@@ -68,7 +68,7 @@ export function joinCommand(command: Command, io: CommandIo): void {
     .option('--force', 'Leave another cluster, or take the key in the token instead of the existing one')
     .option('--json', 'Print the result as JSON')
     .action(async (text: string, options: JoinOptions) => {
-      await run(text === '-' ? await readAll(io.stdin) : text, options, io);
+      await run(text === '-' ? await readToken(io) : text, options, io);
     });
 }
 
@@ -136,7 +136,7 @@ function findPlace(options: JoinOptions, io: CommandIo) {
   const config = isService ? SERVICE.file : join(given, CONFIG_FILE);
   const hasConfig = existsSync(config);
   const named = options.dataDir ?? (io.env.PRESAGE_DATA_DIR || undefined);
-  const dataDir = named ?? (isService && !hasConfig ? SERVICE.dataDir : undefined);
+  const dataDir = named ?? (isService && !hasConfig ? serviceDataDir() : undefined);
   const sources = {
     // An https listener is valid only once there is a charter.
     flags: { 'data-dir': dataDir && resolve(io.cwd, dataDir), http: 'off' },

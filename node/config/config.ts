@@ -4,7 +4,14 @@ import { dirname, resolve } from 'node:path';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { machineBytes } from './cgroups.ts';
 import { budgetOf } from './disks.ts';
-import { CONFIG_FILE, DEFAULT_SITE_KEYS, impliedDefault, MEMBERSHIP_FOLDER } from './implied.ts';
+import {
+  CONFIG_FILE,
+  DEFAULT_SITE_KEYS,
+  impliedDefault,
+  MEMBERSHIP_FOLDER,
+  SERVICE,
+  serviceDataDir,
+} from './implied.ts';
 import { CHARTER_TABLES, type Config, type ConfigPath, flagOf, PATHS, specOf, variableOf } from './keys.ts';
 import { hasCertificates, printListener } from './listeners.ts';
 import { CACHE_KEYS, fittedCacheBytes, LEAST_CACHE_BYTES, leastMemory } from './memory.ts';
@@ -108,7 +115,9 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
   });
   warnings.push(...(toml?.warnings ?? []));
 
-  const joined = joinedSettings(inputs);
+  const isOfService = file === SERVICE.file && (cwd === SERVICE.dataDir || existsSync(SERVICE.lastRun));
+  const dataDir = isOfService ? serviceDataDir() : specOf('dataDir').default;
+  const joined = joinedSettings(inputs, dataDir);
   const problems: Problem[] = [];
   const values = new Map<ConfigPath, unknown>();
   const entries: ConfigEntry[] = [];
@@ -117,7 +126,8 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
     const spec = specOf(path);
     const isJoined = joined && pick(path, undefined, inputs).source === 'unset';
     const [ofSite, certified] = [impliedDefault(path, values), sources.implied?.[path]];
-    const picked = pick(path, ofSite ?? certified ?? spec.default, isJoined ? joined : inputs);
+    const preset = path === 'dataDir' ? dataDir : spec.default;
+    const picked = pick(path, ofSite ?? certified ?? preset, isJoined ? joined : inputs);
     const { raw, source, base } = picked;
     const isCertified = source === 'default' && ofSite === undefined && certified !== undefined;
     const from = isCertified ? 'the certificate' : picked.from;
@@ -170,8 +180,8 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
 type Inputs = Parameters<typeof pick>[2];
 
 /** Returns the settings in `MEMBERSHIP_FOLDER`, unless there are none or the operator names another certificate. */
-function joinedSettings(inputs: Inputs): Inputs | undefined {
-  const { raw, base } = pick('dataDir', specOf('dataDir').default, inputs);
+function joinedSettings(inputs: Inputs, dataDir: unknown): Inputs | undefined {
+  const { raw, base } = pick('dataDir', dataDir, inputs);
   const file = resolve(base, String(raw), MEMBERSHIP_FOLDER, CONFIG_FILE);
   const named = pick('cluster.certificate', undefined, inputs);
   const isOther =
@@ -303,7 +313,7 @@ function warningOf(raw: unknown, source: ConfigOrigin, value: unknown): string |
 }
 
 /** Flattens nested TOML tables into dotted keys. */
-function flatten(table: Record<string, unknown>, prefix = '', into = new Map<string, unknown>()) {
+export function flatten(table: Record<string, unknown>, prefix = '', into = new Map<string, unknown>()) {
   for (const [name, value] of Object.entries(table)) {
     const path = `${prefix}${name}`;
     const isTable =

@@ -1,6 +1,6 @@
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
-import { dirname, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import type { ConfigPath } from './keys.ts';
 import { isLoopback, printEndpoint } from './units.ts';
 
@@ -12,7 +12,37 @@ export const MEMBERSHIP_FOLDER = 'cluster';
 export const CONFIG_FILE = 'presage.toml';
 
 /** What the systemd unit uses. */
-export const SERVICE = { user: 'presage', file: '/etc/presage/presage.toml', dataDir: '/var/lib/presage' };
+export const SERVICE = {
+  user: 'presage',
+  file: '/etc/presage/presage.toml',
+  dataDir: '/var/lib/presage',
+  lastRun: '/var/lib/presage/.last-run',
+};
+
+/** Where the PoP of the service had its data and its certificate when it last started. */
+export interface LastRun {
+  readonly dataDir: string;
+  readonly certificate?: string;
+}
+
+export function lastRun(): LastRun | undefined {
+  try {
+    const { dataDir, certificate } = JSON.parse(readFileSync(SERVICE.lastRun, 'utf8'));
+    return { dataDir: resolve(dataDir), ...(certificate && { certificate: resolve(certificate) }) };
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns the default of `dataDir` for the service. Up to release 0.5.0, that was `.presage` in its working directory. */
+export function serviceDataDir(): string {
+  const earlier = join(SERVICE.dataDir, '.presage');
+  return lastRun()?.dataDir ?? (hasPop(earlier) ? earlier : SERVICE.dataDir);
+}
+
+/** Whether a PoP has run with this data directory, or has joined a cluster with it. */
+export const hasPop = (dataDir: string): boolean =>
+  ['db', MEMBERSHIP_FOLDER].some((name) => existsSync(join(dataDir, name)));
 
 /** Whether a command means the PoP of the service: the machine has one, and the command has no other. */
 export function meansService(

@@ -48,7 +48,7 @@ export const KEYS = {
   dataDir: key(
     KINDS.path,
     '.presage',
-    'Data directory: stored responses, database, identity and RPC socket.',
+    'Data directory: stored responses, database, identity and RPC socket. The service defaults to that of its last start, or /var/lib/presage.',
   ),
   origin: optional(
     KINDS.url,

@@ -63,6 +63,10 @@ export function httpListeners(http: HttpSection): ListenerSpec[] {
   return http.listen.map((entry) => ({ secure, ...entry }));
 }
 
+/** Whether another server may have the certificates. */
+export const mayHaveProxy = (trusted: readonly unknown[], listeners: readonly Address[]): boolean =>
+  trusted.length > 0 || listeners.every((one) => !('port' in one));
+
 export const tcpListeners = (http: HttpSection) => httpListeners(http).filter((spec) => 'port' in spec);
 
 /** Returns the first TCP address without TLS, which a cache in front uses. */

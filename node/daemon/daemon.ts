@@ -154,13 +154,14 @@ async function build(wanted: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const isUpgrade = await isOfEarlierRelease(config.dataDir);
   const database = await openDatabase(config, world);
   onClose('database', () => database.close());
-  if (isUpgrade) await preflight({ ...explained, config }, sockets, world);
+  const tryStart = () => preflight({ ...explained, config }, sockets, world);
+  if (isUpgrade) await tryStart();
   for (const one of closed) log.error(printProblem(one));
   const format = await checkFormat(config.dataDir, database, world);
   const loaded = await loadIdentity(config, clock.now());
   if (format === 'old') await migrate(config, loaded, database, world);
   await migrateIndexes(config.dataDir, world);
-  const identity = await adoptStandalone(config, loaded, database, world);
+  const identity = await adoptStandalone(config, loaded, database, world, tryStart);
   for (const warning of identity.membership?.warnings ?? []) log.warn(warning);
   const trainer = await NetworkTrainer.open({ ...world, table: database.table(NEURAL_NETWORK) });
   const telemetry = await openTelemetry(config, identity, world, onClose);

@@ -17,7 +17,7 @@ export async function withoutUnbindable(
   const keys = (['http.listen', 'dns.listen'] as const).filter((key) => unchosen.includes(key));
   const failed = (await tryPorts(config, keys)).filter(
     ([{ host, port, protocol }, error]) =>
-      error && !sockets.occupies({ host, port, protocol: protocol === 'TCP' ? 'tcp' : 'udp' }),
+      error && !sockets.occupies({ host, port, protocol: protocol === 'TCP' ? 'tcp' : 'udp' }, error),
   );
   const problems = new Map<string, Problem>();
   for (const [{ key, host, port }, error] of failed) {

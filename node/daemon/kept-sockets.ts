@@ -77,9 +77,14 @@ export class KeptSockets {
     return this.#used.size > 0;
   }
 
-  /** Whether a kept socket occupies the port or path of an address, so that binding it would fail. */
-  occupies(address: SocketAddress): boolean {
-    return [...this.#held].some((held) => sharePlace(held.address, address));
+  /**
+   * Whether a kept socket occupies the port or path of an address, so that binding it would fail. With `error`, also
+   * whether `take` would get past that failure.
+   */
+  occupies(address: SocketAddress, error?: unknown): boolean {
+    const mends = (held: Held) =>
+      !error || isPortTaken(error) || !held.owner || isSame(held.address, address);
+    return [...this.#held].some((held) => sharePlace(held.address, address) && mends(held));
   }
 
   /**

@@ -89,7 +89,7 @@ async function tryAddresses(explained: Explained, sockets: KeptSockets): Promise
   // libp2p continues with IPv4 alone if no IPv6 address works.
   const lacksIpv6 = p2p(4).length > 0 && p2p(6).every(([, error]) => error);
   for (const [{ key, host, port, protocol }, error] of tried) {
-    if (sockets.occupies({ host, port, protocol: protocol === 'TCP' ? 'tcp' : 'udp' })) continue;
+    if (sockets.occupies({ host, port, protocol: protocol === 'TCP' ? 'tcp' : 'udp' }, error)) continue;
     const moves = MOVABLE.includes(key) && isDefault(explained, key) && isPortTaken(error);
     const isOmitted = lacksIpv6 && key === 'p2p.listen' && isIP(host) === 6;
     if (error && !moves && !isOmitted) throw error;

@@ -3,6 +3,7 @@ import { codeOf, type PresageError } from '../../protocol/core/errors.ts';
 import { siteWarnings } from '../../protocol/sites/warnings.ts';
 import { EventHub } from '../admin/rpc/events.ts';
 import { readName } from '../cluster/identity.ts';
+import { isService, noteRun, refuseOtherPop } from '../cluster/service-identity.ts';
 import { machineBytes } from '../config/cgroups.ts';
 import type { Config, Explained } from '../config/config.ts';
 import { systemClock } from '../platform/clock.ts';
@@ -25,6 +26,7 @@ const SHUTDOWN_MS = 25_000;
 export async function start(config: Config, explained: Explained, isReloadDue: () => boolean): Promise<void> {
   const log = openLog({ level: config.log.level, fields: { pop: await readName(config) } });
   for (const warning of explained.warnings) log.warn(warning);
+  if (isService(explained)) await refuseOtherPop(config);
   const { total } = config.memory;
   // Tuning slows the start down, so it comes first only if the start must keep a limit.
   const tuned = total === undefined ? undefined : tuneHeaps(total);
@@ -43,6 +45,8 @@ export async function start(config: Config, explained: Explained, isReloadDue: (
     restart: () => ended.resolve(RESTART_CODE),
     explained,
   });
+  if (isService(explained))
+    await noteRun(config).catch((error: unknown) => log.warn('the data directory was not noted', { error }));
   const warnOfSites = ({ sites }: Charter) => {
     for (const warning of siteWarnings(sites)) log.warn(warning);
   };

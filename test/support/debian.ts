@@ -1,4 +1,5 @@
-import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { until } from '../e2e/daemon.ts';
 import type { Machines } from './machines.ts';
@@ -23,6 +24,22 @@ export async function debianRoot(): Promise<string> {
   ]);
   renameSync(draft, root);
   return root;
+}
+
+/** Returns a folder with the .deb and the tarball of a release. It is kept for the next run. */
+export async function packagesOf(commit: string): Promise<string> {
+  const folder = join(ROOT, 'node_modules/.cache', `packages-${commit}`);
+  if (existsSync(join(folder, 'complete'))) return folder;
+  const cwd = mkdtempSync(join(tmpdir(), 'presage-release-'));
+  try {
+    await execute('sh', ['-c', 'git archive "$0" | tar -x -C "$1"', commit, cwd], { cwd: ROOT });
+    await execute('npm', ['ci', '--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund'], { cwd });
+    await execute(process.execPath, ['.ci/package/package.ts', '--out', folder], { cwd });
+  } finally {
+    rmSync(cwd, { recursive: true, force: true });
+  }
+  writeFileSync(join(folder, 'complete'), '');
+  return folder;
 }
 
 /** A Debian that has booted under systemd on one of the `Machines`. Its changes go into a folder of its own. */

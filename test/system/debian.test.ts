@@ -1,8 +1,9 @@
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { VERSION } from '../../node/platform/version.ts';
 import { scratch, until } from '../e2e/daemon.ts';
-import { Container, debianRoot } from '../support/debian.ts';
+import { Container, debianRoot, packagesOf } from '../support/debian.ts';
 import { Machines } from '../support/machines.ts';
 import { execute, ROOT } from '../support/package.ts';
 import { selfSigned } from '../support/self-signed.ts';
@@ -19,11 +20,22 @@ const ADDRESSES = {
   'nyc1-nat': '192.0.2.11',
   'sin1-nat': '192.0.2.12',
   spare: '192.0.2.20',
+  solo: '192.0.2.30',
 };
-const POPS = ['fra1', 'nyc1', 'sin1', 'spare'];
+const POPS = ['fra1', 'nyc1', 'sin1', 'spare', 'solo'];
 const SOON = { timeout: 120_000, interval: 1000 };
 const ORIGIN = `require('node:http').createServer((_, r) => r.setHeader('cache-control', 'max-age=9999').end('page')).listen(9000)`;
-const ZONE = '$TTL 1\n@ NS provider\nprovider A 192.0.2.1\nacme A 192.0.2.1\nwww A 192.0.2.10\n';
+const ZONE =
+  '$TTL 1\n@ NS provider\nprovider A 192.0.2.1\nacme A 192.0.2.1\nwww A 192.0.2.10\nsolo A 192.0.2.30\n';
+
+const AUTHORITY = '--authority https://acme.example.net:14000/dir';
+const FILE = '/etc/presage/presage.toml';
+const UNIT = '/etc/systemd/system/presage.service';
+const SITES = `[[sites]]\nid = "www"\nhosts = ["*"]\norigin = "http://192.0.2.1:9000"\n`;
+
+/** Runs a line in a terminal, and pastes a token at its prompt. */
+const pasting = (line: string, token: string) =>
+  `rm -f shown; (until grep -qs 'Paste the token\\|Script done' shown; do sleep 0.2; done; echo ${token}) | script -qefc '${line}' shown`;
 
 describe('The package, on the machines of the tutorial', () => {
   const containers = new Map<string, Container>();
@@ -54,6 +66,16 @@ describe('The package, on the machines of the tutorial', () => {
     return said;
   }
 
+  /** Runs a line that must fail, and leave the files of the service as they are. */
+  async function refused(name: string, line: string): Promise<string> {
+    const files = `sudo sh -c 'cat ${FILE} ${UNIT}; ls -d /etc/presage /var/lib/presage/cluster; id presage' 2>&1; true`;
+    const before = await on(name, files);
+    const { code, said } = await attempt(name, line);
+    expect(code, said).toBe(1);
+    expect(await on(name, files)).toBe(before);
+    return said;
+  }
+
   /** Returns the commands below a heading of a page, each with the machine that the comment before it names. */
   function commandsOf(page: string, heading = ''): [machine: string, line: string][] {
     const text = readFileSync(join(ROOT, 'docs', page), 'utf8');
@@ -68,10 +90,8 @@ describe('The package, on the machines of the tutorial', () => {
   async function follow(commands: readonly [string, string][]): Promise<string> {
     let said = '';
     for (const [name, line] of commands) {
-      const typed = line
-        .replace('TOKEN', () => tokens.shift()!)
-        .replace('--domain', '--authority https://acme.example.net:14000/dir --epoch-length 2s $&');
-      said += await on(name, typed);
+      const typed = line.replace('--domain', `${AUTHORITY} --epoch-length 2s $&`);
+      said += await on(name, /join -(?: |$)/.test(line) ? pasting(typed, tokens.shift()!) : typed);
     }
     return said;
   }
@@ -136,9 +156,9 @@ describe('The package, on the machines of the tutorial', () => {
     const fetchRoot = 'curl --fail --insecure --output root.pem https://192.0.2.1:15000/roots/0';
     await until('Pebble responds', async () => (await attempt('laptop', fetchRoot)).code === 0);
 
-    const unit = 'etc/systemd/system/presage.service.d';
-    const prepare = `cp ${built('.deb')} home/admin; echo nameserver 192.0.2.1 > etc/resolv.conf; mkdir ${unit}
-      install -m 644 ${certificate} etc/acme.pem; printf '[Service]\\nEnvironment=NODE_EXTRA_CA_CERTS=/etc/acme.pem' > ${unit}/acme.conf`;
+    // Only the store of the system has the authority.
+    const prepare = `cp ${built('.deb')} home/admin; echo nameserver 192.0.2.1 > etc/resolv.conf
+      install -D -m 644 ${certificate} etc/ssl/certs/acme.pem`;
     for (const name of POPS) containers.set(name, new Container(machines, name, directory));
     await Promise.all([...containers.values()].map((container) => container.boot(root, prepare)));
   });
@@ -163,6 +183,34 @@ describe('The package, on the machines of the tutorial', () => {
       'nyc1',
       'ls /usr/share/man/man1/presage.1.gz && bash -n /usr/share/bash-completion/completions/presage',
     );
+  });
+
+  it('stays the same member whatever file is copied, and refuses flags that it would ignore', async () => {
+    const identity = async () => JSON.parse(await on('nyc1', 'sudo presage status --json')).pop;
+    const before = await identity();
+    await on(
+      'nyc1',
+      `echo '${SITES}' > presage.toml && sudo cp presage.toml ${FILE} && sudo systemctl restart presage`,
+    );
+    await on('nyc1', `echo 'dataDir = "/var/lib/presage/other"' | sudo tee ${FILE}`);
+    expect(await refused('nyc1', 'sudo presage start --service')).toContain(
+      'Set dataDir = "/var/lib/presage"',
+    );
+    await on(
+      'nyc1',
+      `! sudo systemctl restart presage && sudo cp presage.toml ${FILE} && rm presage.toml && sudo presage start --service`,
+    );
+    expect(await refused('nyc1', 'sudo presage start --service --origin http://192.0.2.1:9001')).toContain(
+      'presage apply',
+    );
+    expect(await refused('nyc1', 'sudo presage start --service --http :80')).toContain(
+      'redirects its clients to HTTPS',
+    );
+    expect(await identity()).toBe(before);
+    await expectKept('192.0.2.11');
+    await follow(commandsOf('start/joining.md', 'One machine'));
+    await expectKept('192.0.2.10');
+    await expectCluster('fra1', 'nyc1', 'sin1');
   });
 
   it('keeps the cache over a reboot, an upgrade and a removal', async () => {
@@ -223,6 +271,20 @@ describe('The package, on the machines of the tutorial', () => {
     expect(await on('laptop', 'presage apply operator/charter.toml')).toContain('Unchanged');
   });
 
+  it.each(['192.0.2.99', '198.51.100.22'])(
+    'names the mistyped address %s, and keeps it out of DNS',
+    async (address) => {
+      await on('laptop', `presage invite fra1@${address} --replace`);
+      await on('spare', 'sudo apt purge --yes presage && sudo apt install --yes ./presage_*.deb');
+      await follow([['spare', 'sudo presage start --service --join -']]);
+      await expect
+        .poll(() => on('nyc1', 'sudo presage overview'), SOON)
+        .toContain(`other PoPs cannot connect to ${address}`);
+      await expect.poll(() => on('spare', 'sudo presage status --json'), SOON).toContain('ADDRESS_CLOSED');
+      expect((await attempt('laptop', 'presage status --check')).code).toBe(1);
+    },
+  );
+
   it('turns a PoP that was started by hand from the tarball into a service', async () => {
     machines.setUp('fra1', `ip link set eth0 up; cp ${built('.tar.gz')} ${at('fra1/root/home/admin')}`);
     await on(
@@ -244,5 +306,145 @@ describe('The package, on the machines of the tutorial', () => {
     const { said } = await attempt('fra1', 'sudo presage start --service --http 192.0.2.99:80');
     expect(said).toMatch(/does not have that address.*It runs with its earlier settings/s);
     expect(await on('fra1', request)).toContain('; hit');
+  });
+
+  describe('on one machine', () => {
+    const START = 'sudo presage start --service --origin http://192.0.2.1:9000';
+    const unpack = (file: string) =>
+      `sudo tar -xf ${file} -C /opt && sudo ln -sf /opt/presage/bin/presage /usr/bin/`;
+    const request = (port = 80) => on('solo', `curl --silent --include http://127.0.0.1:${port}/kept`);
+    const status = async () => JSON.parse(await on('solo', 'sudo presage status --json'));
+
+    beforeAll(async () => {
+      const [old, home] = [await packagesOf('2669ccbf'), at('solo/root/home/admin')];
+      machines.setUp(
+        'solo',
+        `cp ${old}/*.deb ${home}/old.deb; cp ${old}/*.gz ${home}/old.tar.gz; cp ${built('.tar.gz')} ${home}/new.tar.gz`,
+      );
+    });
+    beforeEach(async () => {
+      await on(
+        'solo',
+        `sudo systemctl disable --now presage; sudo dpkg --purge presage; sudo userdel presage
+        sudo rm -rf .presage ${UNIT} /opt/presage /usr/bin/presage /{etc,var/lib,var/cache}/presage; sudo systemctl daemon-reload`,
+      );
+    });
+
+    it('refuses to redirect clients to a port without a listener, in either order', async () => {
+      const domain = `${START} --domain solo.example.net --accept-terms on ${AUTHORITY}`;
+      await on(
+        'solo',
+        `sudo apt install --yes ./presage_*.deb && ${START} --http :80 --preset static --trial on`,
+      );
+      expect(await refused('solo', domain)).toContain('Add --http http://:80 --http https://:443');
+      expect(await request()).toContain('200 OK');
+      expect(await on('solo', `${domain} --http http://:80 --http https://:443`)).toContain('  trial = on');
+      expect(await refused('solo', `${START} --http :80`)).toContain('redirects its clients to HTTPS');
+      const names = '--resolve solo.example.net:80:192.0.2.30 --resolve solo.example.net:443:192.0.2.30';
+      const secure = () =>
+        attempt('laptop', `curl --silent --location --cacert root.pem ${names} solo.example.net`);
+      await expect.poll(async () => (await secure()).said, SOON).toBe('page');
+    });
+
+    it.each([
+      ['the same file system', '.presage'],
+      ['another file system', '/dev/shm/data'],
+    ])('moves data from %s, or leaves it untouched', async (_, data) => {
+      const start = `presage start --origin http://192.0.2.1:9000 --data-dir ${data}`;
+      await on(
+        'solo',
+        `${unpack('new.tar.gz')}; ${start} &> log & until curl --silent http://127.0.0.1:8080/kept; do sleep 1; done; kill $!; wait`,
+      );
+      expect(await refused('solo', `sudo ${start} --service --http 192.0.2.99:80`)).toContain(
+        'does not have that address',
+      );
+      expect(await on('solo', `test -d ${data}/db && find ${data} ! -user admin`)).toBe('');
+      await on('solo', `sudo ${start} --service && test ! -e ${data}`);
+      expect(await request(8080)).toContain('; hit');
+    });
+
+    it('stays standalone, with its cache, if it cannot start as a member', async () => {
+      writeFileSync(at('laptop/other.toml'), `regions = ["eu"]\n${SITES}`);
+      const keys = [
+        'cluster --name other',
+        'charter other.toml',
+        'invite solo@192.0.2.30 --bootstrap 192.0.2.30',
+      ];
+      await on('laptop', keys.map((line) => `presage keys ${line} --dir other`).join(' && '));
+      const join = `sudo presage start --service --join ${readFileSync(at('laptop/other/tokens/solo'), 'utf8').trim()}`;
+      await on('solo', `sudo apt install --yes ./presage_*.deb && ${START} --http :80`);
+      await request();
+      expect(await refused('solo', `${join} --http 192.0.2.99:80`)).toContain(
+        'It runs with its earlier settings',
+      );
+      expect(await request()).toContain('; hit');
+      await on('solo', `${join} && ${join}`);
+      expect(await status()).toMatchObject({ cluster: 'other' });
+    });
+
+    const byFlags = `${START} --http :80 --storage-budget 3GiB`;
+    // That release keeps the data of such a file in /var/lib/presage/.presage.
+    const byFile = `echo 'http.listen = ":80"\nstorage.budget = "3GiB"\n${SITES}' | sudo tee ${FILE} && sudo systemctl enable --now presage`;
+    it.each([
+      ['.deb', `sudo apt install --yes ./old.deb && ${byFlags}`, 'sudo apt install --yes ./presage_*.deb'],
+      [
+        '.deb and a copied file',
+        `sudo apt install --yes ./old.deb && ${byFile}`,
+        'sudo apt install --yes ./presage_*.deb',
+      ],
+      [
+        'tarball',
+        `${unpack('old.tar.gz')} && ${byFlags}`,
+        `${unpack('new.tar.gz')} && sudo systemctl restart presage`,
+      ],
+      [
+        'tarball to the .deb',
+        `${unpack('old.tar.gz')} && ${byFlags}`,
+        `sudo apt install --yes ./presage_*.deb && sudo presage start --service && test ! -e ${UNIT}`,
+      ],
+    ])('upgrades release 0.5.0 from its %s, with settings, key and hits', async (_, install, upgrade) => {
+      await on('solo', install);
+      await request();
+      const { pop, version } = JSON.parse(
+        await on('solo', 'sudo sh -c "cd /var/lib/presage && presage status --json"'),
+      );
+      expect(version).toBe('0.5.0');
+      for (const line of [upgrade, 'sudo presage start --service']) {
+        await on('solo', line);
+        expect(await request()).toContain('; hit');
+        expect(await status()).toMatchObject({ pop, version: VERSION, storage: { diskBudget: 3 * 2 ** 30 } });
+      }
+      await on('solo', 'systemctl is-enabled presage');
+    });
+
+    it('takes the unit of a newer tarball, unless the operator has edited it', async () => {
+      const release = (mark: string) =>
+        `sudo sed -i 's/^Description=.*/Description=${mark}/' /opt/presage/node/examples/systemd/presage.service && sudo presage start --service`;
+      const description = () => on('solo', 'systemctl show presage --property=Description --value');
+      await on('solo', `${unpack('old.tar.gz')} && ${byFlags} && ${unpack('new.tar.gz')}`);
+      for (const mark of ['second', 'third']) {
+        await on('solo', release(mark));
+        expect(await description()).toBe(`${mark}\n`);
+      }
+      await on('solo', `sudo sed -i 's/^RestartSec=2/RestartSec=3/' ${UNIT}`);
+      expect(await on('solo', release('fourth'))).toContain('was edited, so it stays');
+      expect(await description()).toBe('third\n');
+    });
+
+    it('is installed by the script of the Ansible example, without Node', async () => {
+      const tasks = readFileSync(join(ROOT, 'node/examples/ansible/systemd/install.yml'), 'utf8');
+      const script = /cmd: \|\n(.*?)\n +creates:/s.exec(tasks)![1]!.replace(/\{\{.*?\}\}/g, 'hash');
+      await on('solo', `sudo cp new.tar.gz /var/cache/presage.tar.gz && sudo sh -c '${script}'`);
+      await on('solo', `sudo useradd --system presage && sudo mkdir /etc/presage && ${byFile}`);
+      expect(await request()).toContain('200 OK');
+    });
+  });
+
+  it('leaves lintian nothing but the missing address of a maintainer', async () => {
+    const { stdout } = await execute('sh', ['-c', 'lintian "$0" || true', built('.deb')]);
+    expect(stdout.match(/(?<=^[EW]: presage: )\S+/gm)).toEqual([
+      'bogus-mail-host-in-debian-changelog',
+      'malformed-contact',
+    ]);
   });
 });

@@ -5,6 +5,7 @@ import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { OwnAudience } from '../../../protocol/sites/audience.ts';
+import { mayHaveProxy } from '../../config/listeners.ts';
 import type { ZoneList } from '../../dns/zones/list.ts';
 import { zonesOfCharter } from '../../dns/zones/zone.ts';
 import type { Edge } from '../../http/edge.ts';
@@ -56,12 +57,9 @@ export class Entrances {
     return this.#parts.edge.listeners.plan.listeners.some(({ secure }) => secure);
   }
 
-  /** Whether another server may have the certificates. */
   get mayHaveProxy(): boolean {
     const { core, listeners } = this.#parts.edge;
-    return (
-      core.context.options.trusted.length > 0 || listeners.plan.listeners.every((one) => !('port' in one))
-    );
+    return mayHaveProxy(core.context.options.trusted, listeners.plan.listeners);
   }
 
   allowsSelf(site: Site): boolean {

@@ -28,12 +28,16 @@ import { allFinished, inBatches, progress, rawTable } from './migration.ts';
 const RECORD = 'standalone';
 const STAGE = { member: 0, standalone: 1, cleaned: 2, adopted: 3 } as const;
 
-/** Takes over what this PoP has stored while it was standalone. Returns the identity with the key of that data. */
+/**
+ * Takes over what this PoP has stored while it was standalone. Returns the identity with the key of that data. There is
+ * no way back, so `tryStart` runs first, and throws if the member could not start.
+ */
 export async function adoptStandalone(
   config: Config,
   given: Identity,
   database: Database,
   world: World,
+  tryStart: () => Promise<void>,
 ): Promise<Identity> {
   const storageKey = await readPrivateKey(join(config.dataDir, STANDALONE_KEY), 'the key').catch(
     () => undefined,
@@ -45,6 +49,7 @@ export async function adoptStandalone(
   if (stage === STAGE.adopted) return identity;
   // The PoP from which a cluster has grown has kept its key and its secrets.
   if (popIdOf(storageKey) !== identity.self) {
+    await tryStart();
     const sites = new Sites(identity.charter);
     const old = new Sites({
       sites: sites.all.map((site) => ({ ...site, secret: standaloneSecret(storageKey, site.id) })),

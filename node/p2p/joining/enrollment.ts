@@ -1,5 +1,4 @@
 import { dirname, join, resolve } from 'node:path';
-import { text as readAll } from 'node:stream/consumers';
 import { stringify } from 'smol-toml';
 import {
   type ApprovedToken,
@@ -14,8 +13,8 @@ import { CONFIG_FILE, MEMBERSHIP_FOLDER } from '../../config/implied.ts';
 import { type ListenEntry, printListener } from '../../config/listeners.ts';
 import { readToml } from '../../config/toml.ts';
 import { isLoopback } from '../../config/units.ts';
-import type { CommandIo } from '../../platform/terminal.ts';
 import { FILES, filesIn, PopDirectory, type PopFiles } from './pop-directory.ts';
+import { readToken, type TokenIo } from './token-input.ts';
 
 // A PoP joins in the same way for `presage join`, for `start --join`, and when it founds a cluster. Its key and documents
 // go into the folder `cluster` of its data directory, or into the --dir of `join`. The presage.toml beside them comes last,
@@ -28,24 +27,31 @@ export function filesOf({ dataDir, cluster: { key, certificate, charter, founder
   return { key, certificate, charter, founders: founders ?? filesIn(dirname(charter)).founders };
 }
 
-/** Does the work of `start --join`. `given` is a token, its file, or `-` for stdin. A PoP that has joined needs neither again. */
-export async function joinAtStart(
+/** Does the work of `start --join`. */
+export async function joinAtStart(given: string, config: Config, io: TokenIo): Promise<void> {
+  const token = await tokenToRedeem(given, config, io);
+  if (token) await enroll(token, config);
+}
+
+/** `given` is a token, its file, or `-` for stdin. A PoP that has joined needs neither again, and gets `undefined`. */
+export async function tokenToRedeem(
   given: string,
   config: Config,
-  { cwd, stdin }: Pick<CommandIo, 'cwd' | 'stdin'>,
-): Promise<void> {
+  io: TokenIo,
+): Promise<ApprovedToken | undefined> {
+  const { cwd } = io;
   const { certificate } = config.cluster;
   const isText = /^presage\d_/.test(given);
   const isFile = !isText && given !== '-';
   if (certificate && isFile && !(await exists(resolve(cwd, given)))) return;
-  const text = isText ? given : await (isFile ? readText(resolve(cwd, given), '--join') : readAll(stdin));
+  const text = isText ? given : await (isFile ? readText(resolve(cwd, given), '--join') : readToken(io));
   if (certificate && text.trim() === '') return;
   if (!isApprovedToken(text)) {
     const remedy = 'Get one with `presage invite NAME@IP`. For a token without a name, use `presage join`.';
     throw new PresageError('JOIN_TOKEN', '--join: expected a token for a name', { remedy });
   }
   const token = openApprovedToken(text);
-  if (!certificate) return enroll(token, config);
+  if (!certificate) return token;
   const own = await readCertificate(certificate);
   const isSameKey = own.pop === token.own.pop;
   // The command of a PoP can keep its first token, also after `keys recover` has moved the PoP to a new cluster.
