@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { type Command, InvalidArgumentError } from 'commander';
 import { loadConfig } from '../config/config.ts';
-import { meansService, SERVICE } from '../config/implied.ts';
+import { meansService, SERVICE, SERVICE_SOURCES } from '../config/implied.ts';
 import { parseDuration, parseRate, unitWarning } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 
@@ -33,8 +33,6 @@ export interface DaemonOptions {
   readonly on?: string;
   readonly via?: readonly string[];
 }
-
-export const SERVICE_SOURCES = { file: SERVICE.file, cwd: SERVICE.dataDir };
 
 /** Returns the data directory that options, environment or configuration file set, or else that of the service. */
 export function dataDirOf(options: DaemonOptions, io: CommandIo): string {

@@ -18,6 +18,7 @@ export const SERVICE = {
   dataDir: '/var/lib/presage',
   lastRun: '/var/lib/presage/.last-run',
 };
+export const SERVICE_SOURCES = { file: SERVICE.file, cwd: SERVICE.dataDir };
 
 /** Where the PoP of the service had its data and its certificate when it last started. */
 export interface LastRun {

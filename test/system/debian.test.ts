@@ -441,7 +441,12 @@ describe('The package, on the machines of the tutorial', () => {
   });
 
   it('leaves lintian nothing but the missing address of a maintainer', async () => {
-    const { stdout } = await execute('sh', ['-c', 'lintian "$0" || true', built('.deb')]);
+    // The spelling in Node's binary would take minutes.
+    const { stdout } = await execute('sh', [
+      '-c',
+      'lintian --dont-check-part binaries/spelling "$0" || true',
+      built('.deb'),
+    ]);
     expect(stdout.match(/(?<=^[EW]: presage: )\S+/gm)).toEqual([
       'bogus-mail-host-in-debian-changelog',
       'malformed-contact',

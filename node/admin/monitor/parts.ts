@@ -35,7 +35,7 @@ export interface MonitorParts extends World, Naming, Pick<MethodNeeds, 'census' 
   readonly gossip: Gossip;
   readonly identity: Identity;
   readonly incidents: Pick<Incidents, 'sample'>;
-  readonly measurements: Pick<Measurements, 'take'>;
+  readonly measurements: Pick<Measurements, 'latest' | 'take'>;
   readonly metrics: MetricsRegistry;
   readonly network: Network | undefined;
   readonly operator: ClusterDocuments;

@@ -15,7 +15,7 @@ import { mainOriginsOf } from '../../../protocol/sites/origins.ts';
 import type { MonitorParts } from './parts.ts';
 import { describeFailure } from './site-failures.ts';
 
-type Needs = Pick<MonitorParts, 'clock' | 'edge' | 'failures' | 'operator'>;
+type Needs = Pick<MonitorParts, 'clock' | 'edge' | 'failures' | 'measurements' | 'operator'>;
 
 const valuesOf = (tally: ResponseTally): number[] => TALLIED.map((name) => Math.min(AMOUNT_MAX, tally[name]));
 
@@ -58,7 +58,7 @@ export class SiteReporter {
   }
 
   report({ site: wanted, spanMs }: SitesRequest): SitesReport {
-    const { clock, edge, failures, operator } = this.#parts;
+    const { clock, edge, failures, measurements, operator } = this.#parts;
     this.#record();
     const now = clock.now();
     const { origin } = edge.core.context.deps;
@@ -77,7 +77,9 @@ export class SiteReporter {
           site,
           totals: valuesOf(this.#totals.get(site) ?? emptyTally()),
           rates: valuesOf(ratesOf(site)),
-          isOriginFailing: origins !== undefined && (origin.conditionOf?.(origins) ?? 'well') !== 'well',
+          isOriginFailing:
+            measurements.latest.downSites.includes(site) ||
+            (origins !== undefined && (origin.conditionOf?.(origins) ?? 'well') !== 'well'),
           failure: failure
             ? {
                 what: describeFailure(failure).slice(0, SENTENCE_MAX),

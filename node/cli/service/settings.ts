@@ -6,10 +6,9 @@ import { coded } from '../../../protocol/core/errors.ts';
 import { OwnAudience } from '../../../protocol/sites/audience.ts';
 import { previewCharter, SITE_KEYS } from '../../cluster/standalone.ts';
 import { type Config, type ConfigSources, flatten, loadConfig } from '../../config/config.ts';
-import { DEFAULT_SITE_KEYS, SERVICE } from '../../config/implied.ts';
+import { DEFAULT_SITE_KEYS, SERVICE, SERVICE_SOURCES } from '../../config/implied.ts';
 import { CHARTER_TABLES, type ConfigPath, flagOf, PATHS, specOf, variableOf } from '../../config/keys.ts';
 import { httpListeners, mayHaveProxy } from '../../config/listeners.ts';
-import { SERVICE_SOURCES } from '../daemon-options.ts';
 import { refusal } from './system.ts';
 
 // Decides what `start --service` writes into the service's file. Flags are merged into the earlier settings, so a

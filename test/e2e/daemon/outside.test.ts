@@ -59,5 +59,6 @@ describe('A standalone PoP', () => {
     await expect.poll(() => pop.get('/b').then(() => codeOf('status', '--check'))).toBe(1);
     await expect.poll(() => codeOf('overview', '--check')).toBe(1);
     expect(await codeOf('status')).toBe(0);
+    expect((await presage(['sites', '--data-dir', pop.dataDir])).out).toContain('fails at');
   });
 });

@@ -117,6 +117,7 @@ const FOLDERS = [
   'node/client',
   'node/cli/apply',
   'node/cli/doctor',
+  'node/cli/service',
   'node/cli/simulation',
   'node/cli/demo/load',
   'node/cli/demo/cluster',

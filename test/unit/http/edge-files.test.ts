@@ -75,7 +75,7 @@ describe('readTls', () => {
 
 describe('edgeOptions', () => {
   it('enables heuristic freshness only if it is configured', () => {
-    const { backlogBytes: _backlog, ...configurable } = EDGE_DEFAULTS;
+    const { backlogBytes: _backlog, loopId: _id, ...configurable } = EDGE_DEFAULTS;
     expect(edgeOptions(config(''), 'a')).toEqual({
       ...configurable,
       name: 'a',
