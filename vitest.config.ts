@@ -94,7 +94,7 @@ export default defineConfig({
       project('e2e', 300_000),
       project('compat', 180_000),
       project('system', 600_000, true, { exclude: RELEASE_ONLY }),
-      project('release', 600_000, true, { include: RELEASE_ONLY }),
+      project('release', 1_800_000, true, { include: RELEASE_ONLY }),
     ],
   },
 });

@@ -82,6 +82,7 @@ describe('A PoP whose store keeps turning over', () => {
       ...['--origin', `http://127.0.0.1:${(origin.address() as AddressInfo).port}`, '--preset', 'static'],
       ...['--http-threads', '2', '--storage-budget', '64MiB', '--storage-memory', '2MiB'],
     ]);
+    onTestFinished(async () => void (await daemon.stop('SIGKILL')));
     const url = daemon.ready.http ?? '';
     const versionIn = ({ headers }: Response) => Number(/\d+/.exec(headers.get('etag') ?? '')?.[0]);
     /** The newest version of each file whose write or purge has returned. */
@@ -125,7 +126,8 @@ describe('A PoP whose store keeps turning over', () => {
     let left = REQUESTS;
     const client = async () => {
       while (left-- > 0) {
-        const fault = await act(anyPath());
+        const path = anyPath();
+        const fault = await act(path).catch((error: Error) => `${error.cause ?? error}: ${path}`);
         if (fault) faults.push(fault);
       }
     };

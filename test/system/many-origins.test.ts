@@ -35,8 +35,10 @@ it(`apply finds the faults of the last among ${SITES} quiet sites that move`, as
   write([...good, await originWith(500), dead, old], '[[sites.rules]]\nrespond = 403\n');
 
   const { code, out, err } = await presage(['apply', file, '--data-dir', data]);
-  // The rehearsal has a deadline, which a busy machine may miss. It must then say so.
-  expect(out + err).toMatch(new RegExp(`s${SITES - 3}.test/: 200.* → 500|there is no evidence`));
+  // The rehearsal has deadlines, which a busy machine may miss. It must then say so.
+  expect(out + err).toMatch(
+    new RegExp(`s${SITES - 3}.test/: 200.* → 500|there is no evidence|to rehearse them all`),
+  );
   expect(out + err).toContain(`${dead} of s${SITES - 2} accepts no connection`);
   expect(out + err).toMatch(new RegExp(`s${SITES - 1} has no recent requests.* an error`));
   expect(code).not.toBe(0);

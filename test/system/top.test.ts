@@ -1,11 +1,13 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { rpcClient } from '../../node/admin/rpc/client.ts';
+import { forEachOf } from '../../protocol/core/ports/waiting.ts';
 import { startCluster, type TestCluster } from '../e2e/cluster.ts';
 import { http, scratch, until } from '../e2e/daemon.ts';
 import { startOrigin, type TestOrigin } from '../e2e/origin.ts';
 import { presage } from '../support/command.ts';
 
 const FILES = 3_000;
+const CLIENTS = 24;
 
 describe('`top` and `tail` in a cluster', () => {
   let origin: TestOrigin;
@@ -35,14 +37,10 @@ describe('`top` and `tail` in a cluster', () => {
   });
 
   it('names the one URL that fails among thousands, without its credentials', async () => {
-    await Promise.all(
-      cluster.pops.map(async (_, pop) => {
-        for (let file = pop; file < FILES; file += 3) {
-          await get(pop, `/files/${file}.jpg`);
-          if (file % 25 === 0) await get(pop, `/api/cart?session=s${file}`);
-        }
-      }),
-    );
+    await forEachOf([...Array(FILES).keys()], CLIENTS, async (file) => {
+      await get(file % 3, `/files/${file}.jpg`);
+      if (file % 25 === 0) await get(file % 3, `/api/cart?session=s${file}`);
+    });
     const { out } = await run(1, 'top', '--by', 'errors');
     expect(out).toMatch(/120 .* pop0,pop1,pop2 +shop\.example\/api\/cart\?session=… +500 from the origin\n$/);
     expect((await run(0, 'explain', 'shop.example/api/cart?session=s0')).out).toContain(
@@ -80,10 +78,12 @@ describe('`top` and `tail` in a cluster', () => {
   });
 
   it('counts revalidations apart from hits', async () => {
-    await get(1, '/page');
+    await until('the page is stored', async () =>
+      /; hit/.test(String((await get(1, '/page')).headers['cache-status'])),
+    );
     await rpc(1).call('purge', { url: 'shop.example/page', soft: true, wait: true });
     await get(1, '/page');
-    expect((await rpc(1).call('status', {})).requests.revalidated).toBe(1);
+    await expect.poll(async () => (await rpc(1).call('status', {})).requests.revalidated).toBe(1);
     expect((await rpc(0).call('sites', { site: 'main' })).sites[0]?.totals.revalidated).toBe(1);
   });
 

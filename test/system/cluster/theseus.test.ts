@@ -17,7 +17,7 @@ const PAGES = 20;
 /** The PoPs that die together in each step. */
 const STEPS = [['a'], ['b'], ['c'], ['a'], ['b'], ['c'], ['a', 'b']];
 
-it('a cluster outlives all of its machines, twice', { timeout: 1_800_000 }, async ({ onTestFinished }) => {
+it('a cluster outlives all of its machines, twice', async ({ onTestFinished }) => {
   const directory = scratch(onTestFinished);
   const at = (...path: string[]) => join(directory, ...path);
   const keys = (...args: string[]) =>

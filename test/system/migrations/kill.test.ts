@@ -4,12 +4,14 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 import { loadConfig } from '../../../node/config/config.ts';
+import { forEachOf } from '../../../protocol/core/ports/waiting.ts';
 import { http, scratch, startDaemon } from '../../e2e/daemon.ts';
 import { FirstRelease, HOST } from './first-release.ts';
 import { FINISHED, killRepeatedly } from './kills.ts';
 
 const RESPONSES = 6_000;
 const KILLS = 8;
+const CLIENTS = 24;
 
 it('a migration loses no response and no purge, however often it is killed', async () => {
   const dataDir = scratch(onTestFinished);
@@ -39,13 +41,13 @@ it('a migration loses no response and no purge, however often it is killed', asy
   const daemon = await startDaemon(dataDir, flags);
   onTestFinished(async () => void (await daemon.stop()));
   const wrong: string[] = [];
-  for (const [number, body] of bodies.entries()) {
+  await forEachOf(bodies, CLIENTS, async (body, number) => {
     const response = await http({ url: `${daemon.ready.http}/${number}`, headers: { host: HOST } });
     const status = String(response.headers['cache-status']);
     const isPurged = String(number).startsWith('7');
     if (!response.body.equals(body) || status.includes('uri-miss') !== isPurged)
       wrong.push(`${number}: ${status}`);
-  }
+  });
   expect(wrong.slice(0, 20)).toEqual([]);
   expect(await daemon.rpc('store.check')).toMatchObject({ damaged: 0 });
 });
