@@ -71,10 +71,11 @@ export class Load {
     }
   }
 
-  /** Waits for `count` further purges. */
-  untilPurged(count: number): Promise<void> {
-    const goal = this.counts.purges + count;
-    return until(`${count} purges return`, () => this.counts.purges >= goal);
+  /** Waits for `count` further purges. Each has its own deadline, so that their rate does not matter. */
+  async untilPurged(count: number): Promise<void> {
+    const before = this.counts.purges;
+    for (let more = 1; more <= count; more += 1)
+      await until(`purge ${more} of ${count} returns`, () => this.counts.purges >= before + more);
   }
 
   async stop(): Promise<void> {
