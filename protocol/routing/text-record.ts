@@ -102,7 +102,7 @@ export class TextRecords implements NoticeKind<TextRecord> {
   checkLimits(notice: TextRecordNotice, now: number): void {
     const { name, expiresAt } = notice.body;
     if (expiresAt <= now) throw new PresageError('WIRE_STALE', `the record of ${name} has expired`);
-    if (expiresAt > now + TEXT_RECORD_LIFE_MS + CLOCK_TOLERANCE_MS)
+    if (livesTooLong(expiresAt, now))
       throw new PresageError('WIRE_FUTURE', `the record of ${name} would live too long`);
     if (this.#notices.has(keyOf(notice))) return;
     const others = [...this.#notices.values()];
@@ -134,11 +134,17 @@ export class TextRecords implements NoticeKind<TextRecord> {
   }
 
   expire(now: number): readonly TextRecordNotice[] {
-    const expired = [...this.#notices.values()].filter(({ body }) => body.expiresAt <= now);
+    const expired = [...this.#notices.values()].filter(({ body }) => !isAlive(body.expiresAt, now));
     for (const notice of expired) this.#notices.delete(keyOf(notice));
     return expired;
   }
 }
+
+const livesTooLong = (expiresAt: number, now: number): boolean =>
+  expiresAt > now + TEXT_RECORD_LIFE_MS + CLOCK_TOLERANCE_MS;
+
+/** A record that was dated by a wrong clock ends when that is corrected. No other PoP would accept it. */
+const isAlive = (expiresAt: number, now: number): boolean => expiresAt > now && !livesTooLong(expiresAt, now);
 
 const keyOf = ({ issuer, body: { name, value } }: TextRecordNotice): string => `${issuer} ${name} ${value}`;
 

@@ -67,6 +67,13 @@ describe('TextRecords', () => {
     expect([...pop.ledger.list()]).toEqual([long]);
   });
 
+  it('forgets a record that was set while the clock was years ahead', () => {
+    const pop = new Pop(1);
+    const record = pop.set('x', 1_000);
+    expect(pop.ledger.expire(NOW - 60_000)).toEqual([]);
+    expect(pop.ledger.expire(NOW - 3_650 * 86_400_000)).toEqual([record]);
+  });
+
   it('rejects records that have expired or would live too long', () => {
     const pop = new Pop(1);
     expect(() => pop.set('x', 0)).toThrow(expect.objectContaining({ code: 'WIRE_STALE' }));
