@@ -4,11 +4,9 @@ import type { Actors } from '../../actors/supervision/actors.ts';
 import { shareWithoutLifetime } from '../../protocol/admin/advice/advice.ts';
 import type { SiteRecord } from '../../protocol/admin/advice/ledger.ts';
 import type { SiteId } from '../../protocol/core/ids.ts';
-import { MAX_BODY_BYTES } from '../../protocol/core/ports/entries.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { sliceOf } from '../../protocol/core/slices.ts';
-import { TokenBucket } from '../../protocol/core/token-bucket.ts';
-import { COUNTED_PER_SECOND, Sampler, TOLD_RESPONSES } from '../../protocol/demand/sampler.ts';
+import { COUNTED_PER_SECOND, Sampler } from '../../protocol/demand/sampler.ts';
 import { resourceHosts } from '../../protocol/sites/resources.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
@@ -73,7 +71,6 @@ export function createEdge(
     watchdog: puller.watchdog,
   });
   const sampler = new Sampler(COUNTED_PER_SECOND, () => random.float());
-  const told = new TokenBucket(TOLD_RESPONSES, 0);
   const indexUses = new IndexUses(
     clock,
     () => pop.actors().watcher,
@@ -133,9 +130,7 @@ export function createEdge(
       if (count === 0) return;
       pop.routing.requestedBy(served.clientAddress ?? '', now);
       pop.routing.meter.count(served.site.id, served.region, count, count * served.bytes);
-      const isNew = served.hit === 'miss' && served.askedOrigin && served.size <= MAX_BODY_BYTES;
-      const shareable = served.shareable && (!isNew || told.take(now));
-      pop.observations.merge(demandOfEdge({ ...served, count, shareable }, names, isCold));
+      pop.observations.merge(demandOfEdge({ ...served, count }, names, isCold));
     },
     waits: pop.waits,
     observeSlice: (seen) => void pop.observations.push(demandOfEdge(seen, names)),

@@ -228,8 +228,6 @@ export interface ReplicaIndex {
   isRetained(replica: Replica): boolean;
   /** Counts a use, which affects eviction and the statistics of replicated bytes. */
   touch(replica: Replica): void;
-  /** Reports that the fill of a replica has ended, so that it need not stay in memory. */
-  settle(replica: Replica): void;
 }
 
 /** Returns the most recently received valid replica that is not particular, of `variant` if that is given. */

@@ -1,16 +1,10 @@
-import { type Rate, TokenBucket } from '../core/token-bucket.ts';
+import { TokenBucket } from '../core/token-bucket.ts';
 
 /** Requests per second that a PoP counts one by one, and the seconds for which it saves up that allowance. */
 export const COUNTED_PER_SECOND = 250;
 const BURST_SECONDS = 8;
 /** Each time the allowance is overdrawn by this many further seconds, the sample gets half as dense. */
 const HALVING_SECONDS = 0.1;
-
-/**
- * New small responses of which a PoP tells its peers: as many as the summaries of 30 s can list. Above that rate, most are
- * requested only once, so the peers hear of one from its second request.
- */
-export const TOLD_RESPONSES: Rate = { perSecond: 64, burst: 2_048 };
 
 /**
  * Chooses the requests that count as demand, so that the cost of counting is the same at any load. Below the rate, all

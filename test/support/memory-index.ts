@@ -21,7 +21,6 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
   readonly #pop = 'pop-under-test' as PopId;
   readonly #purges: { key16: Key16; soft: boolean }[] = [];
   readonly #standings = new WeakMap<Replica, Validity>();
-  readonly settle = (): void => undefined;
   #counter = 0;
   #invalidated: (scope: string) => void = () => undefined;
 

@@ -388,10 +388,6 @@ export class ReplicaStore implements ReplicaIndex {
     this.#unused.add(content);
   }
 
-  settle(replica: Replica): void {
-    this.catalogue.settle(replica);
-  }
-
   touch(replica: Replica): void {
     const change = this.catalogue.touch(replica);
     // Peers learn of the version even if it cannot be written.

@@ -202,7 +202,6 @@ export class FillWriter {
       if (stored && source === 'client' && !fill.invalidated)
         this.#context.threads?.stored(this.#context.stored(stored, resolved.site));
       await this.#limitVariants(resolved.key16);
-      if (stored) index.settle(stored);
       return fill.invalidated ? undefined : stored;
     } catch (error) {
       stopStoring(error);

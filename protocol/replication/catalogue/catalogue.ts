@@ -18,8 +18,6 @@ import {
   SHARING_RULES,
 } from '../../core/replica.ts';
 import { fileOfHead, sliceCount, sliceKey } from '../../core/slices.ts';
-import { TokenBucket } from '../../core/token-bucket.ts';
-import { TOLD_RESPONSES } from '../../demand/sampler.ts';
 import { type Estimates, ReplicaUtility } from '../../placement/replica-utility.ts';
 import type { SitePolicy } from '../../placement/tracked-resources.ts';
 import { type IssuedPurge, key16OfPurge } from '../../purge/invalidation/purge.ts';
@@ -101,7 +99,6 @@ export class Catalogue {
   readonly retained: RetainedSlices;
   readonly #options: CatalogueOptions;
   readonly #purges: PurgeSet;
-  readonly #announcements = new TokenBucket(TOLD_RESPONSES, 0);
   readonly inventory = new Inventory();
   readonly stems = new Stems();
   /** Decides which replicas are evicted first and which resources are replicated to this PoP. */
@@ -191,7 +188,7 @@ export class Catalogue {
     const draft = new Draft();
     const id = variantId(key16, variantHash(variant));
     if (!body && size > this.#options.budgetBytes) return draft;
-    const version = this.#isUnannounced({ key, body, source }, id, now)
+    const version = this.#isUnannounced({ key, body, source }, id)
       ? this.#options.clock.next(now.real)
       : this.#note(id, { content, size, validator: validatorOf(headers) }, now, draft).stamp;
     const replica: Replica = {
@@ -247,29 +244,19 @@ export class Catalogue {
       }
     }
     if (!replica.body && replica.size > this.#options.budgetBytes) return draft;
-    if (this.validity.isTrusted(replica) && !this.#isUnannounced(replica, id, now))
+    if (this.validity.isTrusted(replica) && !this.#isUnannounced(replica, id))
       this.#merge(id, versionOf(replica), draft);
     this.#put(new HeldReplica(replica, handle), now.demand, draft);
     return draft;
   }
 
   /**
-   * Whether a replica is stored without announcing it. This applies to small responses once many versions are known, or
-   * while many arrive: most are requested only once, and peers find them by the digest. For a shadow, that would be too late.
+   * Whether a replica is stored without announcing it. This applies to small responses once many versions are known:
+   * most are requested only once, and peers find them by the digest. For a shadow, that would be too late.
    */
-  #isUnannounced(
-    { key, body, source }: Pick<Replica, 'key' | 'body' | 'source'>,
-    id: VariantId,
-    now: Moment,
-  ): boolean {
-    if (body === undefined || source !== 'client' || this.versions.get(id) || isShadowKey(key)) return false;
-    return this.versions.size >= ANNOUNCED_VERSIONS || !this.#announcements.take(now.real);
-  }
-
-  /** Takes a new replica out of memory if it is neither announced nor used. Its second request finds it on disk. */
-  settle(replica: Replica): void {
-    if (!(replica instanceof HeldReplica) || replica.uses > 0 || this.versions.get(replica.id)) return;
-    if (this.inventory.find(replica.id) === replica) this.#unload(replica);
+  #isUnannounced({ key, body, source }: Pick<Replica, 'key' | 'body' | 'source'>, id: VariantId): boolean {
+    if (body === undefined || source !== 'client' || this.versions.get(id)) return false;
+    return this.versions.size >= ANNOUNCED_VERSIONS && !isShadowKey(key);
   }
 
   /** Whether the peers know all of this many stored responses from announcements, and need no digest. */
@@ -601,18 +588,14 @@ export class Catalogue {
         this.utility.eviction.of(held, demandNow),
       );
       if (!victim) return false;
-      this.#unload(victim);
+      this.inventory.remove(victim.id);
+      // If the store had already evicted the entry, a write would find nothing to drop. So no copy may stay behind.
+      const isGone = !this.has(victim.key16);
+      if (isGone) this.onChange(victim.key16);
+      if (!this.versions.get(victim.id)) this.log.exclude(victim.id);
+      else if (isGone) this.log.append(victim.id);
     }
     return true;
-  }
-
-  #unload({ id, key16 }: HeldReplica): void {
-    this.inventory.remove(id);
-    // If the store had already evicted the entry, a write would find nothing to drop. So no copy may stay behind.
-    const isGone = !this.has(key16);
-    if (isGone) this.onChange(key16);
-    if (!this.versions.get(id)) this.log.exclude(id);
-    else if (isGone) this.log.append(id);
   }
 
   #trim(scan: number, draft: Draft): void {

@@ -8,7 +8,6 @@ import type { BlobHash, RegionId } from '../../../../protocol/core/ids.ts';
 import { tagOf } from '../../../../protocol/core/ports/entries.ts';
 import { seededRandom } from '../../../../protocol/core/ports/random.ts';
 import type { FetchedResponse, Replica, ReplicaSource } from '../../../../protocol/core/replica.ts';
-import { TOLD_RESPONSES } from '../../../../protocol/demand/sampler.ts';
 import type { Purgeable } from '../../../../protocol/purge/invalidation/scopes.ts';
 import { Catalogue } from '../../../../protocol/replication/catalogue/catalogue.ts';
 import {
@@ -92,36 +91,6 @@ it('Catalogue does not keep the buffer from which a small body was cut', () => {
   const replica = { ...new Fixture().fetch(page, 'hello world')!, body };
   const held = new Fixture().catalogue.adopt(replica, at(1_000))?.replica?.body;
   expect([held, held?.buffer.byteLength]).toEqual([body, 11]);
-});
-
-it('Catalogue announces a small response of a flood, and keeps it in memory, only from its second request', () => {
-  const { catalogue, stored } = new Fixture();
-  const store = (name: string, now: number) => {
-    const { key, key16, site } = resource(`a.example/${name}`);
-    const content = { content: hashOf(name), size: 1, body: new Uint8Array(1) };
-    const response = {
-      ...content,
-      variant: '',
-      status: 200,
-      headers: [],
-      tags: [],
-      source: 'client',
-    } as const;
-    stored.add(key16);
-    const change = catalogue.store(
-      catalogue.begin(key, key16, site),
-      { ...response, requestedAt: now, receivedAt: now },
-      at(now),
-    )!;
-    catalogue.settle(change.replica!);
-    return { replica: change.replica!, state: [change.announce.length, catalogue.get(key16).length] };
-  };
-  for (let serial = 0; serial < TOLD_RESPONSES.burst; serial += 1)
-    expect(store(`${serial}`, 0).state).toEqual([1, 1]);
-  const { replica, state } = store('surplus', 0);
-  expect(state).toEqual([0, 0]);
-  expect(catalogue.touch(catalogue.restoreReplica(replica, 0)!)?.announce).toEqual([replica.key16]);
-  expect(store('later', 1_000).state).toEqual([1, 1]);
 });
 
 it('CatalogueExchange sweeps once for the purges that arrive while its budget is spent', () => {
