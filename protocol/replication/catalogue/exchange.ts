@@ -23,7 +23,7 @@ const SWEEP_REPLICAS = 200;
  * Replicas that sweeps may check. Sweeps only free memory and tell the peers, so a stream of purges must not keep them
  * running. The purges that arrive while this budget is spent share one sweep.
  */
-const SWEPT: Rate = { perSecond: 2_000, burst: 2_000 };
+const SWEPT: Rate = { perSecond: 500, burst: 2_000 };
 /** Maximum calls in one synchronization with a peer. The 4,096 shards never need more pages. */
 const MAX_CALLS = 5_000;
 /** Rate at which one peer may make stored replicas outdated. Each costs a request to the origin. */
