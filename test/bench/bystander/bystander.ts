@@ -106,6 +106,8 @@ async function* measure(
   const loads = new Loads(contender);
   const visitor = fork(join(import.meta.dirname, 'visitor.ts'), [contender.url]);
   setPriority(visitor.pid ?? 0, -20);
+  // Behind the parent, the clients would send their requests in bursts.
+  setPriority(-10);
   const waitsUntil = async (files: Files): Promise<Waits> => {
     visitor.send(files);
     return (await once(visitor, 'message'))[0];
@@ -145,6 +147,7 @@ async function* measure(
     if (seconds.flood > 0 && contender.pops)
       yield ['flood', await observe(POPULAR, await loads.prepareFlood(bestRate, seconds.flood))];
   } finally {
+    setPriority(0);
     visitor.disconnect();
     await loads.close();
   }
