@@ -42,7 +42,7 @@ const DAILY: Readonly<Record<string, string>> = {
   doctor: 'Check the setup of this machine: ports, clock, origins and DNS',
 };
 
-/** What other CDNs call our commands. Commander suggests only similar spellings. */
+/** The names that other CDNs have for our commands. Commander suggests only similar spellings. */
 const SYNONYMS: Readonly<Record<string, readonly string[]>> = {
   preload: ['warm', 'warmup', 'prewarm', 'preheat', 'prefetch', 'push'],
   purge: ['invalidate', 'ban', 'flush', 'clear', 'evict'],

@@ -9,7 +9,7 @@ import { execute, ROOT } from '../support/package.ts';
 import { freePort } from '../support/ports.ts';
 import { findProgram, installed } from '../support/programs.ts';
 
-/** What the build writes. The libraries in its scripts are those of package.json, with their own. */
+/** The files that the build writes. The libraries in its scripts are those of package.json, with their own. */
 const GENERATED =
   /^(?:chunks\/.*\.js|bin\/presage|node\/platform\/commit\.txt|share\/(?:man|bash-completion|zsh|fish)\/.*|share\/doc\/presage\/copyright)$/;
 /** The packages with one binary each, and who else has code or data in it. A new one must be examined. */

@@ -16,7 +16,7 @@ import { refusal } from './system.ts';
 
 type Table = Record<string, unknown>;
 
-/** What a cluster says about a PoP that has joined it, or is about to. */
+/** The certificate and charter of a PoP that has joined a cluster, or is about to. */
 export interface Member {
   readonly own: Certificate;
   readonly charter: Charter;

@@ -48,7 +48,7 @@ type Offer = Promise<OfferedReplica | undefined>;
  * client waits. A background pull has only those of its calls.
  *
  * Giving up a peer helps only if it hangs. If processors are short, the next source makes more work, and all become later
- * still. So the short deadlines measure silence: they begin anew with each reply of the peer, and pause while this PoP is
+ * still. So the short deadlines measure silence: they restart with each reply of the peer, and pause while this PoP is
  * behind. The deadlines of the calls limit the whole wait.
  */
 export class PeerWatchdog {
