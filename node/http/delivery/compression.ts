@@ -63,6 +63,8 @@ export function prepareForm(
   const { replica, coding, isReusable } = stored;
   const form = preferredCoding(accepted, CODINGS);
   if (hasFileTrait(replica.key, 'archive')) return;
+  // The client of a miss has had the text compressed on its way, and many pages get no second client.
+  if (replica.source === 'client' && coding === 'identity') return;
   if (!form || form === coding || !isReusable || !sharedNamesOf(stored)) return;
   encodings.prepare(
     { body: { size: replica.size, read: () => context.read(replica) }, coding, stored },

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { brotliDecompressSync, gunzipSync, gzipSync } from 'node:zlib';
 import { request } from 'undici';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
 import { startOrigin } from './origin.ts';
 
@@ -190,8 +190,19 @@ describe('An origin that compresses', () => {
 });
 
 describe('The form for browsers', () => {
-  it.each(['gzip', 'none'])('is made when a file with the coding %s arrives', async (coding) => {
-    const { get, under, coded } = await start({ coding }, COMPRESS);
+  it('is not made for plain text that only one client has requested', async () => {
+    const { get, under } = await start({ coding: 'none' }, COMPRESS);
+    const prepare = vi.spyOn(under.edge.core.encodings, 'prepare');
+    expect(await get(BROWSER)).toMatchObject({ coding: 'br', isWhole: true });
+    await expect.poll(() => under.index.replicas.size).toBe(1);
+    await under.edge.fills.written();
+    expect(prepare.mock.calls.filter(([{ stored }]) => stored)).toEqual([]);
+    expect(await get(BROWSER)).toMatchObject({ coding: 'br', isWhole: true });
+    await expect.poll(() => under.metrics.counts.get('edge_compressed_total br stored')).toBe(1);
+  });
+
+  it('is made when a file arrives with gzip', async () => {
+    const { get, under, coded } = await start({ coding: 'gzip' }, COMPRESS);
     await get(BROWSER);
     await expect
       .poll(() => under.metrics.counts.get('edge_compressed_total br stored'), { interval: 5 })
