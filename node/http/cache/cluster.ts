@@ -48,9 +48,10 @@ export interface Younger {
   readonly maxAgeMs: number;
 }
 
-/** PoPs to ask if the origin fails, or has not responded after `afterMs`, real ms. */
+/** PoPs to ask if the origin fails, or is late. */
 export interface HedgedPull {
-  readonly afterMs: number | undefined;
+  /** Resolves to true when a response is overdue, or to false when it has settled. If absent, only a failure counts. */
+  readonly isLate?: ((response: Promise<unknown>) => Promise<boolean>) | undefined;
   pull(signal: AbortSignal): Promise<ArrivingReplica | undefined>;
 }
 
@@ -71,6 +72,8 @@ export interface PeerFill {
       readonly awaited: Promise<void>;
       /** The way to the origin, if it is not the direct one. */
       readonly otherwise?: FetchSource | undefined;
+      /** The parent on that way, if it stores the resource. */
+      readonly holdingParent?: PopId | undefined;
       /** Whether that way spares the origin as a peer would, so that only speed decides between them. */
       readonly endsAtParent?: boolean | undefined;
       /** Set if parents should fetch what no PoP stores, with these headers for the origin. */

@@ -158,8 +158,12 @@ export class PeerSources implements PeerFill {
     const { fetchTimes, puller } = this.#deps;
     const nearest = fetchTimes.nearest(holders);
     if (!nearest) return;
-    miss.options.onSlowerPeers?.({
-      afterMs: 2 * miss.origin.firstByteMs + nearest.firstByteMs,
+    const { holdingParent, onSlowerPeers } = miss.options;
+    onSlowerPeers?.({
+      isLate: (response) =>
+        holdingParent
+          ? puller.watchdog.isParentLate(response, holdingParent)
+          : puller.watchdog.isOriginLate(response, 2 * miss.origin.firstByteMs + nearest.firstByteMs),
       pull: (signal) => puller.pull({ ...pullOf(miss, size), signal }, holders),
     });
   }

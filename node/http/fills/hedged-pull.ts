@@ -1,15 +1,13 @@
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { HedgedPull } from '../cache/cluster.ts';
 
 /** What `hedged` needs to know about its two sources. */
-export interface Contest<T> {
+export interface Contest<T> extends Pick<HedgedPull, 'isLate'> {
   /** The request to the origin, which is already running. */
   readonly origin: Promise<T>;
   /** Whether the origin has responded with an error of its own. */
   isFailure(response: T): boolean;
   /** Releases a response of the origin that nobody will read. */
   discard(response: T): void;
-  /** Time after which the origin counts as late, real ms. Without it, only a failure counts. */
-  readonly afterMs: number | undefined;
   /** Asks the other PoPs. Never rejects. */
   reserve(signal: AbortSignal): Promise<T | undefined>;
 }
@@ -18,12 +16,12 @@ export interface Contest<T> {
  * Returns the origin's response, unless it fails or is late, and a PoP that was expected to be slower delivers first.
  * A late request runs on, because its time shows how slow the origin has become.
  */
-export async function hedged<T>(clock: Clock, contest: Contest<T>): Promise<T> {
-  const { origin, isFailure, discard, afterMs, reserve } = contest;
+export async function hedged<T>(contest: Contest<T>): Promise<T> {
+  const { origin, isFailure, discard, isLate, reserve } = contest;
   const controller = new AbortController();
   const needed = Promise.withResolvers<void>();
   const first = Promise.withResolvers<T>();
-  const cancel = afterMs === undefined ? undefined : clock.after(afterMs, needed.resolve);
+  void isLate?.(origin).then((late) => late && needed.resolve());
   origin.then(
     (response) => (isFailure(response) ? needed.resolve() : first.resolve(response)),
     () => needed.resolve(),
@@ -33,7 +31,7 @@ export async function hedged<T>(clock: Clock, contest: Contest<T>): Promise<T> {
     if (found) first.resolve(found);
     else origin.then(first.resolve, first.reject);
   });
-  const winner = await first.promise.finally(cancel);
+  const winner = await first.promise;
   const release = (response: T) => (response === winner ? controller.abort() : discard(response));
   origin.then(release, () => undefined);
   return winner;

@@ -1,5 +1,6 @@
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import { isFailure } from '../../../protocol/core/origin-statuses.ts';
+import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { arrived, type Replica } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
@@ -161,7 +162,6 @@ export class Upstream {
       return undefined;
     if (!peers?.isHeld?.(resolved.key16)) return undefined;
     return {
-      afterMs: undefined,
       pull: async (signal) => {
         const found = await peers.fill(resolved, { use: 'preferred', source, signal, awaited: fill.awaited });
         return found === 'uncacheable' ? undefined : found;
@@ -173,11 +173,11 @@ export class Upstream {
    * Takes only a replica that the client can get as it is, because its request must not reach the origin again. A stale
    * one is stored, where `StaleIfErrorPolicy` finds it if the origin fails.
    */
-  #hedged(origin: Promise<Obtained>, request: FillRequest, { afterMs, pull }: HedgedPull): Promise<Obtained> {
-    const { index, demand, clock } = this.#context.deps;
-    return hedged<Obtained>(clock, {
+  #hedged(origin: Promise<Obtained>, request: FillRequest, { isLate, pull }: HedgedPull): Promise<Obtained> {
+    const { index, demand } = this.#context.deps;
+    return hedged<Obtained>({
       origin,
-      afterMs,
+      isLate,
       isFailure: (obtained) => obtained.kind !== 'stored' && isFailure(obtained.fetched.response.status),
       discard: (obtained) => obtained.kind !== 'stored' && obtained.fetched.response.body.destroy(),
       reserve: async (signal) => {
@@ -286,9 +286,10 @@ export class Upstream {
       if (!fetched.parent) route.wentDirectly?.(fetched.response.status);
       return fetched;
     }
-    return hedged<Fetched>(this.#context.deps.clock, {
+    return hedged<Fetched>({
       origin: this.#send(request, fields, fill),
-      afterMs: PROBE_MS,
+      isLate: async (direct) =>
+        !(await atMost(this.#context.deps.clock, PROBE_MS, Promise.allSettled([direct]))),
       isFailure: ({ response }) => isFailure(response.status),
       discard: ({ response }) => response.body.destroy(),
       reserve: async (signal) => {
@@ -401,6 +402,7 @@ export class Upstream {
         use,
         isBulk: PURPOSES[purpose].isBulk && sliceOf(resolved.key) !== undefined,
         otherwise: route?.source,
+        holdingParent: route?.isHeld ? route.pops[0] : undefined,
         // Copies that can wait come from the nearest holder, which spares the parent's uplink.
         endsAtParent: route?.isHeld && !PURPOSES[purpose].isBulk && !isPulledFromParent(request),
         onBehalf: route && isPulledFromParent(request) ? { parents: route.pops, headers } : undefined,

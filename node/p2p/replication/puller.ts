@@ -165,6 +165,8 @@ export class Puller {
     const senders = new Set(near.filter((pop) => !this.watchdog.skips(pop, 'transfers')));
     const accept = this.#deps.offers.begin(request.key16);
     for (const holder of near) {
+      // Each further offer could bring a whole slice that nobody reads.
+      if (request.signal?.aborted) return undefined;
       const received = await this.#offer(request, holder);
       const offered = received && accept(holder, received);
       if (received) request.onOffer?.(received.replica);

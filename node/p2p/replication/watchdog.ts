@@ -3,6 +3,7 @@ import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16, PopId, SiteId } from '../../../protocol/core/ids.ts';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Peers } from '../../../protocol/core/ports/peers.ts';
+import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import { transferMs } from '../../../protocol/placement/miss-cost.ts';
@@ -130,6 +131,18 @@ export class PeerWatchdog {
       throw new PresageError('PEER_TIMEOUT');
     };
     return this.#record(peer, 'offers', replied());
+  }
+
+  /** Whether a request to the origin takes longer than `ms`. */
+  async isOriginLate(response: Promise<unknown>, ms: number): Promise<boolean> {
+    return !(await this.#settles(response, ms, Promise.resolve()));
+  }
+
+  /** Whether a parent that stores a file fails to respond in the time that any holder gets. */
+  async isParentLate(response: Promise<unknown>, parent: PopId): Promise<boolean> {
+    const { clock, maxWaitMs } = this.#deps;
+    const settles = this.#settles(response, this.replyMs(parent), Promise.resolve(), parent);
+    return !(await atMost(clock, callDeadlineMs(maxWaitMs), settles));
   }
 
   /** Waits until a transfer has `begun`. Throws its error, or `PEER_TIMEOUT`. */

@@ -95,7 +95,7 @@ describe.each(FAILURES)('While the origin %s', (_how, failure) => {
         });
         return stored && arrived(stored);
       };
-      return use === 'preferred' ? pull() : void onSlowerPeers?.({ afterMs: 60_000, pull });
+      return use === 'preferred' ? pull() : void onSlowerPeers?.({ pull });
     },
   });
 

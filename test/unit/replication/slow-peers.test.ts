@@ -5,6 +5,7 @@ import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import { typedStreams } from '../../../protocol/core/ports/streams.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { audienceOf } from '../../support/audience.ts';
@@ -117,6 +118,27 @@ describe('Peer fill with a slow peer', () => {
     delays.offers = 800;
     expect(await miss()).toBeGreaterThanOrEqual(800);
   });
+
+  it('asks no further holder once a pull is cancelled', async () => {
+    const controller = new AbortController();
+    clock.after(50, () => controller.abort());
+    await miss(1, controller.signal);
+    expect(called).toEqual([SLOW]);
+  });
+
+  it.each([
+    ['is silent', 0, 2_000, true],
+    ['sends other responses', 2_000, 2_000, false],
+    ['sends only other responses', 9_000, NEVER, true],
+  ])(
+    'hedges a parent that stores the file only if it hangs: it %s',
+    async (_, busyMs, responseMs, isLate) => {
+      for (let at = 100; at < busyMs; at += 100) clock.after(at, () => puller.watchdog.replied(SLOW));
+      const verdict = puller.watchdog.isParentLate(sleep(clock, responseMs), SLOW);
+      await clock.advance(4_000);
+      expect(await verdict).toBe(isLate);
+    },
+  );
 
   it('respects a timeout of many seconds', async () => {
     start(8_000);
