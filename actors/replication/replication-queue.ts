@@ -43,7 +43,7 @@ export interface ReplicationQueueDeps extends Pick<ActorContext<never>, 'pipe'> 
     source: ReplicaSource,
     pace: ReplicationPace,
     request: ReplicationRequest,
-  ): Promise<Replica | undefined>;
+  ): Promise<Replica | 'left-to-client' | undefined>;
   /** Called once for each request that was added; without a replica if nothing was replicated. */
   finished(request: ReplicationRequest, replica: Replica | undefined): void;
 }
@@ -189,7 +189,7 @@ export class ReplicationQueue {
     if (!name) return 'name-unknown';
     const source = sourceOf(request);
     const replica = await fetch(key16, name, source, pace, request);
-    if (!replica) return 'not-storable';
+    if (typeof replica !== 'object') return replica ?? 'not-storable';
     return replica.source === source ? replica : 'left-to-client';
   }
 

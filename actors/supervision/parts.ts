@@ -160,6 +160,8 @@ export interface ReplicationPort extends WarmingSources {
     name: Pick<Replica, 'key' | 'key16'>,
     options: ReplicationOptions,
   ): Promise<Replica | undefined>;
+  /** Whether a key names a slice that the running download of a client will bring. Replicating it would transfer it twice. */
+  isComing(site: Site, key: Replica['key']): Promise<boolean>;
   /** Reports a finished replication. The size of the replica includes its slices. */
   copied?(kind: ReplicationKind, replica: Replica): void;
   /** Whether other PoPs could serve a replica to their clients. */

@@ -66,6 +66,7 @@ export function replicatorDeps(
     fetch: async (key16, { key, site: id, isLocal }, source, pace, request) => {
       const site = sites.ofId(id);
       if (!site || !audience.allowsSelf(site)) return undefined;
+      if (await replication.isComing(site, key)) return 'left-to-client';
       return replication.copy(
         site,
         { key, key16 },

@@ -539,6 +539,7 @@ const copyingOf = (config: PopConfig, edge: Edge, puller: Puller, gains: Gains):
   makesBackgroundRequests: config.http.ownRequests === 'on',
   paceOf: (site) => edge.core.context.background.ofServers(mainOriginsOf(site)).pace,
   copy: (site, name, options) => edge.replication.copy(site, name, options),
+  isComing: (site, key) => edge.replication.isComing(site, key),
   pull(request, holders) {
     const stored = puller.pull(request, holders).then((arriving) => arriving?.stored);
     if (request.source !== 'client') gains.pulling(request.key16, stored);

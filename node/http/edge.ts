@@ -54,6 +54,7 @@ export interface EdgeCore {
   readonly lookup: Lookup;
   readonly clients: Clients;
   readonly quotas: Quotas;
+  readonly fills: Pick<Fills, 'shared'>;
   readonly encodings: Encodings;
   readonly handle: Edge['handle'];
   readonly observe: OnServed;
@@ -171,6 +172,7 @@ export class Edge {
       lookup,
       clients,
       quotas: exchanges.quotas,
+      fills,
       encodings,
       handle: this.handle,
       observe: reports.served,

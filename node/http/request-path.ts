@@ -141,7 +141,7 @@ function turnToFetch(
   { client, permit }: Exchange,
   isStored = false,
 ): Promise<void> | undefined {
-  if (!isStored && quotas.isFlooded(client)) throw FLOODED;
+  if (!isStored && !quotas.admitFetch(client)) throw FLOODED;
   return quotas.fetches.turn()?.then(() => permit.signal.throwIfAborted());
 }
 

@@ -49,13 +49,13 @@ export class FetchQueue {
     });
   }
 
-  /** Whether a fetch must be refused, given the number of requests that its network has in flight. Counts the refusal. */
-  refuses(inFlight: number): boolean {
+  /** Returns false and counts a refusal if there is no place for a network with `inFlight` requests. */
+  admit(inFlight: number): boolean {
     const standing = Atomics.load(this.standing, 0);
     // Requests that do not wait here, such as long downloads, count only as far as they could be the waiting ones.
     const isFull = Math.min(inFlight, standing) >= PLACES - standing;
     if (isFull) this.#limit.reject();
-    return isFull;
+    return !isFull;
   }
 
   /** Returns a promise if a fetch must wait for its turn. */

@@ -199,9 +199,9 @@ export class Quotas {
     );
   }
 
-  /** Whether a network's request for a fetch must be refused, because the PoP has more of them than it can take. */
-  isFlooded({ prefixHash: network }: Client): boolean {
-    return this.fetches.refuses(this.#inFlightOf(network));
+  /** See `FetchQueue.admit`. */
+  admitFetch({ prefixHash: network }: Client): boolean {
+    return this.fetches.admit(this.#inFlightOf(network));
   }
 
   /** Calls `send` for a failed request. Delays rejections, so that immediate retries cannot fill the event loop. */

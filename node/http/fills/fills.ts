@@ -8,6 +8,7 @@ import { type FetchTicket, isParticular, type Replica } from '../../../protocol/
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/core/wire/http-metadata.ts';
 import type { Discarded } from '../../../protocol/replication/parent-messages.ts';
+import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { ABANDONED, type Requester } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { heldAfterFailure } from '../cache/lookup.ts';
@@ -80,6 +81,8 @@ type Named = Pick<FillRequest, 'resolved' | 'lines' | 'stored'>;
 export class Fills {
   /** Receives the replica with which a fill has ended. */
   onStored: ((request: FillRequest, replica: Replica) => void) | undefined;
+  /** Shows HTTP threads which resources have a fill. */
+  shared: SharedCounts = UNSHARED;
   readonly records = new UrlRecords();
   readonly revalidations = new Revalidations(this.records);
   readonly slicer: Slicer;
@@ -122,6 +125,11 @@ export class Fills {
 
   has(key16: Key16): boolean {
     return this.#of(key16).length > 0;
+  }
+
+  /** Waits for the responses of the fills in progress, but not for their bodies. */
+  async responded(key16: Key16): Promise<void> {
+    await Promise.all(this.#of(key16).map(({ outcome }) => outcome));
   }
 
   /** Returns the fill in progress that a request could share. */
@@ -300,7 +308,10 @@ export class Fills {
     fill.isOwnRequest = isOwnRequest(request);
     fill.tags = request.stored?.replica.tags ?? [];
     this.#all.set(fill.key16, [...this.#of(fill.key16), fill]);
+    const { shared } = this;
+    shared.add(fill.key16, 1);
     void fill.done.then((replica) => {
+      shared.add(fill.key16, -1);
       fill.waiters.retain();
       const others = this.#of(fill.key16).filter((other) => other !== fill);
       if (others.length > 0) this.#all.set(fill.key16, others);

@@ -1,6 +1,7 @@
 import type { ReplicationOptions } from '../../../actors/supervision/parts.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
-import { key16Of } from '../../../protocol/core/ids.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { isSizeOfHead, type Slice, type SlicedFile, sliceOf } from '../../../protocol/core/slices.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
@@ -26,6 +27,9 @@ import { SCHEME_FIELD } from '../semantics/vary.ts';
 import type { Prefetcher } from './prefetcher.ts';
 import type { Refresher } from './refresher.ts';
 import type { UsualScheme } from './usual-scheme.ts';
+
+/** Maximum time for which the replication of a slice waits for a fill of its head, real ms. */
+const RESPONSE_MS = 1_000;
 
 export interface ReplicaFillsDeps {
   readonly lookup: Lookup;
@@ -99,6 +103,20 @@ export class ReplicaFills {
     prefetcher.fetched(outgoing.resolved, stored.replica, options.withParts);
     refresher.watch(stored, deps.demand.now());
     return replica;
+  }
+
+  /** See `ReplicationPort.isComing`. */
+  async isComing(site: Site, key: ResourceKey): Promise<boolean> {
+    const { fills } = this.#deps;
+    const slice = sliceOf(key);
+    if (!slice) return false;
+    // Only the response to a miss of the file shows which slices it has.
+    await atMost(
+      this.#context.deps.clock,
+      RESPONSE_MS,
+      fills.responded(key16Of(slice.file.key, site.secret)),
+    );
+    return fills.slicer.isComing(slice);
   }
 
   /** See `WarmingSources.repeatableMs`. */

@@ -14,6 +14,8 @@ export interface QuotaTables {
   readonly requests: ConnectionTable;
   /** Requests to origins, by server. */
   readonly fetches: ConnectionTable;
+  /** Fills in progress, by resource. */
+  readonly fills: ConnectionTable;
   /** For each bucket, the time at which it will be full, ms of the system's monotonic clock. */
   readonly fullAt: Float64Array;
   readonly rates: RateTable;
@@ -24,6 +26,7 @@ export interface QuotaTables {
 export const quotaTables = (threads: number): QuotaTables => ({
   requests: connectionTable(threads + 1),
   fetches: connectionTable(threads + 1),
+  fills: connectionTable(threads + 1),
   fullAt: new Float64Array(new SharedArrayBuffer(BUCKETS * Float64Array.BYTES_PER_ELEMENT)),
   rates: rateTable(randomInt(2 ** 32)),
   standing: new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT)),

@@ -1,5 +1,6 @@
 import { PIECE_BYTES } from '../../../protocol/core/ports/extents.ts';
 import { SLICE_BYTES, type SlicedFile } from '../../../protocol/core/slices.ts';
+import type { SharedCounts } from '../../platform/shared-counts.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
 import type { Admitted } from '../admission/exchange.ts';
 import { FLOODED } from '../admission/fetch-queue.ts';
@@ -32,6 +33,8 @@ export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'excha
   readonly context: HitContext;
   readonly resolver: Resolver;
   readonly passed: PassedUrls;
+  /** See `Fills.shared`. */
+  readonly fills: SharedCounts;
   readonly hits: StoredHits | undefined;
   readonly passes: Passes | undefined;
   readonly picker: Picker;
@@ -59,12 +62,14 @@ export function handleInThread(parts: ThreadParts, channel: ClientChannel): void
   const admitted = verdict?.kind === 'admitted' && !response.destroyed ? verdict : undefined;
   const serve = admitted && choose(parts, admitted, channel);
   if (serve && !admitted.request.rate?.take()) void exchanges.run(admitted, channel, serve, forward);
-  else if (admitted && isSurplus(parts, admitted)) refuseMiss(parts, admitted, channel);
+  else if (admitted && needsFetch(parts, admitted) && !exchanges.quotas.admitFetch(admitted.client))
+    refuseMiss(parts, admitted, channel);
   else forward();
 }
 
-const isSurplus = ({ hits, exchanges }: ThreadParts, { client, resolved, action }: Admitted): boolean =>
-  action?.kind !== 'respond' && hits?.mayHave(resolved.key16) === false && exchanges.quotas.isFlooded(client);
+/** Whether a request would begin a fetch. The crowd that joins a fill costs little, also during a flood. */
+const needsFetch = ({ hits, fills }: ThreadParts, { resolved: { key16 }, action }: Admitted): boolean =>
+  action?.kind !== 'respond' && fills.elsewhere(key16) === 0 && hits?.mayHave(key16) === false;
 
 function refuseMiss(
   { context, exchanges, relay, log }: ThreadParts,

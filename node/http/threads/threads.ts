@@ -77,6 +77,7 @@ export class HttpThreads implements ListenerGroup {
       origin: deps.origin.share?.(countsOf(quotas.fetches, threads)),
     };
     edge.encodings.shared = new SharedForms(settings.forms);
+    edge.fills.shared = countsOf(quotas.fills, threads);
     edge.quotas.share(sharedQuotas(quotas, threads, deps.clock.monotonic()));
     const passed = new PassedUrls(settings.passed, changes);
     const publisher = new Publisher({

@@ -176,6 +176,7 @@ export class HttpWorker {
       memory: new MemoryHits(context, new CopyLookup(context), encoded, requests.add, picker),
       picker,
       exchanges,
+      fills: countsOf(quotas.fills, number),
       passed: new PassedUrls(data.passed, changes),
       hits:
         store &&

@@ -1,6 +1,7 @@
 import { afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import { SLICE_BYTES, sliceKey } from '../../../protocol/core/slices.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR, OCEAN_MS, ORIGIN_MS } from './world.ts';
 
@@ -128,6 +129,29 @@ describe('A parent', () => {
     expect(cluster.origin.requests).toBe(0);
     expect(await cluster.get(path, FAR)).toMatchObject([{ isWhole: true }]);
     expect([cluster.origin.requests, cluster.calls.get('shield')]).toEqual([0, undefined]);
+  });
+
+  it('sends each slice once if a burst is reported during a download', async () => {
+    cluster = await DistantCluster.start({ shield: 'home' }, 'on');
+    await cluster.warm('a');
+    const size = 48_000_000;
+    const path = `/films/1~${size}.mp4`;
+    const { actors, sites } = cluster.running(FAR);
+    const file = {
+      key: `${STALE_HOST}${path}` as ResourceKey,
+      size,
+      validator: '"1"',
+      coding: 'identity',
+      variant: '',
+    };
+    await cluster.get(path, NEAR);
+    const { metrics } = cluster.pop(FAR);
+    const key16 = key16Of(sliceKey({ file, index: 44 }), sites.ofHost(STALE_HOST)!.secret);
+    const burst = { key16, size: SLICE_BYTES, reporter: cluster.running(NEAR).peers.self, requests: 100 };
+    cluster.after(10, () => actors.replicator.tell({ type: 'burst', burst }));
+    expect(await cluster.get(path, FAR)).toMatchObject([{ isWhole: true }]);
+    expect(metrics.sum('mirror_outcomes_total', 'left-to-client')).toBe(1);
+    expect(cluster.calls.get('replica')).toBeUndefined();
   });
 
   it('that has died costs one client some time', async () => {

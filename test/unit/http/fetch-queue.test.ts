@@ -18,7 +18,7 @@ beforeEach(() => {
 function offer(count: number, inFlight = 1): number {
   let refused = 0;
   for (let at = 0; at < count; at += 1)
-    if (queue.refuses(inFlight)) refused += 1;
+    if (!queue.admit(inFlight)) refused += 1;
     else void Promise.resolve(queue.turn()).then(() => (begun += 1));
   return refused;
 }
@@ -51,7 +51,7 @@ describe('FetchQueue', () => {
   it('refuses a busy network before a quiet one', async () => {
     await flood(200);
     await clock.advance(5 * TURN_MS);
-    expect([queue.refuses(200), queue.refuses(1)]).toEqual([true, false]);
+    expect([queue.admit(200), queue.admit(1)]).toEqual([false, true]);
   });
 
   it('takes a burst again once the flood has ended', async () => {

@@ -44,6 +44,7 @@ export class Download {
   #last: { readonly end: number; readonly read: Promise<void> };
   readonly silence: Silence;
   #cancelIdle: (() => void) | undefined;
+  #isPaused = false;
   /** Called after each cut. */
   readonly #watchers = new Set<() => void>();
 
@@ -68,6 +69,11 @@ export class Download {
   /** Whether a range is part of the response, and comes after those that were cut. */
   contains({ start, end }: ByteRange): boolean {
     return this.isOpen && start >= this.#last.end && end <= this.#options.range.end;
+  }
+
+  /** Whether a range will arrive because its client keeps reading. */
+  brings(range: ByteRange): boolean {
+    return this.#isOwned && !this.#isPaused && this.contains(range);
   }
 
   get hasUncutBytes(): boolean {
@@ -106,6 +112,7 @@ export class Download {
     const read = Promise.withResolvers<void>();
     const last = { end: range.end, read: read.promise };
     this.#last = last;
+    this.#isPaused = false;
     this.#cancelIdle?.();
     for (const check of this.#watchers) check();
     const cancel = () => {
@@ -144,6 +151,7 @@ export class Download {
   #rests(ms: number): void {
     if (this.fetched.response.body.destroyed) return;
     this.#cancelIdle = this.#clock.after(IDLE_MS, () => {
+      this.#isPaused = true;
       if (this.#options.mayPause(ms + IDLE_MS)) this.#rests(ms + IDLE_MS);
       else this.#close();
     });

@@ -105,6 +105,11 @@ export class Slicer {
     );
   }
 
+  /** See `Download.brings`. */
+  isComing(slice: Slice): boolean {
+    return this.#downloads.get(idOf(slice.file))?.brings(rangeOfSlice(slice)) === true;
+  }
+
   /** Whether the file of which a response is a part may be stored. */
   isStorable(request: FillRequest, response: OriginResponse): boolean {
     return !this.#context.policyOfWhole(request.resolved, response).refusal;
