@@ -1,10 +1,7 @@
 import { median, spread } from '../statistics.ts';
 import type { Figures } from './figures.ts';
 import type { Conditions } from './plan.ts';
-
-/** Limits above which the machine, and not the contenders, may have decided a run. */
-const BUSY_MAX = 0.75;
-const LATE_MAX_MS = 5;
+import { isStarved, STARVATION_RULE } from './starvation.ts';
 
 /** A finished run, as the results file has it. */
 export interface Run {
@@ -19,9 +16,6 @@ export interface Run {
   /** The ratio of the means that `presage simulate` predicts. It knows no uplinks or players, so events have none. */
   readonly predicted: number | null;
 }
-
-const isDisturbed = ({ conditions }: Run): boolean =>
-  conditions.busy > BUSY_MAX || conditions.lateMs > LATE_MAX_MS;
 
 /** Divides a time of Presage by that of the better nginx. */
 export const ratioOf = ({ presage, nginx, shield }: Run, time: 'mean' | 'p99'): number =>
@@ -90,13 +84,13 @@ function singleRows(runs: readonly Run[]): string[][] {
 }
 
 function warningsOf(title: string, runs: readonly Run[]): string[] {
-  const disturbed = runs.filter(isDisturbed).length;
+  const starved = runs.filter(({ conditions }) => isStarved(conditions)).length;
   const failed = (['nginx', 'shield', 'presage'] as const).flatMap((name) => {
     const errors = runs.reduce((sum, run) => sum + run[name].errors, 0);
     return errors > 0 ? [`**${title}: ${errors} requests failed (${name}).**\n`] : [];
   });
-  const busy = `${title}: the machine was too busy in ${disturbed} of ${runs.length} runs.\n`;
-  return disturbed > 0 ? [...failed, busy] : failed;
+  const warning = `**${title}: ${starved} of ${runs.length} runs starved:** ${STARVATION_RULE}.\n`;
+  return starved > 0 ? [...failed, warning] : failed;
 }
 
 /** Returns the medians of all runs as Markdown. */
