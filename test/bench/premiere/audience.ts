@@ -2,7 +2,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Random, seededRandom } from '../../../protocol/core/ports/random.ts';
 import { arrivals, below, clientAddress, zipfRank } from '../race/loads/load.ts';
-import { ALL_POPS, POPS } from '../race/worlds.ts';
 import { Browser, type Scene, type Visitor } from './browser.ts';
 import {
   CLIP,
@@ -74,7 +73,12 @@ async function watch(scene: Scene, browser: Browser): Promise<number> {
 }
 
 /** Plays the visits that begin before `endMs`. Returns how many segments were late for each live viewer. */
-export async function playAudience(scene: Scene, seed: number, endMs: number): Promise<number[]> {
+export async function playAudience(
+  scene: Scene,
+  seed: number,
+  pops: readonly number[],
+  endMs: number,
+): Promise<number[]> {
   const random = seededRandom(seed);
   let clients = 0;
   const visit = async <T>(at: number, region: number, site: Site, act: (browser: Browser) => Promise<T>) => {
@@ -88,19 +92,19 @@ export async function playAudience(scene: Scene, seed: number, endMs: number): P
   };
   const readers = arrivals(random, VISITS_PER_SECOND, END_MS / 1000).map((at) => {
     const reading = anyReading(random);
-    return visit(at, below(random, POPS), 'www', (browser) => read(scene, browser, reading));
+    return visit(at, below(random, pops.length), 'www', (browser) => read(scene, browser, reading));
   });
-  const fans = ALL_POPS.flatMap((step) =>
+  const fans = pops.flatMap((step) =>
     CLIP.viewersMs.map((afterMs) =>
       visit(
         startOf('clip') + 500 + step * CLIP.regionMs + afterMs,
-        (seed + step) % POPS,
+        (seed + step) % pops.length,
         'video',
         (browser) => browser.get(CLIP_PATH),
       ),
     ),
   );
-  const viewers = ALL_POPS.flatMap((region) =>
+  const viewers = pops.flatMap((region) =>
     Array.from({ length: region === LIVE.region ? LIVE.viewers : LIVE.elsewhere }, () =>
       visit(startOf('live') + LIVE.segmentMs * random.float(), region, 'live', (browser) =>
         watch(scene, browser),
@@ -112,11 +116,11 @@ export async function playAudience(scene: Scene, seed: number, endMs: number): P
 }
 
 /** Returns the access log of the days before `now`, Unix ms. Each day had its own articles. */
-export function oldLog(now: number): string {
+export function oldLog(now: number, pops: readonly number[]): string {
   const random = seededRandom(0);
   const visits = arrivals(random, VISITS_PER_SECOND / LOGS.sampled, (LOGS.days * DAY_MS) / 1000);
   const rows = visits.toReversed().flatMap((agoMs, visit) => {
-    const [time, client] = [Math.round(now - agoMs), clientAddress(below(random, POPS), visit)];
+    const [time, client] = [Math.round(now - agoMs), clientAddress(below(random, pops.length), visit)];
     return anyReading(random, Math.ceil(agoMs / DAY_MS)).map((url) =>
       JSON.stringify({ time, client, method: 'GET', url, status: 200, bytes: bodyOf(url, 1).length }),
     );

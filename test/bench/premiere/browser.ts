@@ -13,6 +13,9 @@ export interface Sample {
   readonly at: number;
   /** Time to the last byte, or until a clip can start. It includes DNS and the handshake. */
   readonly ms: number;
+  /** The part of `ms` until the visitor had an address. */
+  readonly dnsMs: number;
+  readonly client: number;
   readonly region: number;
   readonly pop: number;
   readonly path: string;
@@ -48,6 +51,7 @@ export class Browser {
   /** By the name that was looked up. */
   readonly #pools = new Map<string, Promise<Pool>>();
   #pop = -1;
+  #resolvedAt = 0;
 
   constructor(scene: Scene, site: Site, visitor: Visitor) {
     this.#scene = scene;
@@ -64,6 +68,8 @@ export class Browser {
       samples.push({
         at,
         ms: (startedAt ?? now()) - at,
+        dnsMs: Math.max(0, this.#resolvedAt - at),
+        client: this.#visitor.client,
         region: this.#visitor.region,
         pop: this.#pop,
         path,
@@ -115,6 +121,7 @@ export class Browser {
   async #connect(name: string): Promise<Pool> {
     const { region, client } = this.#visitor;
     const address = await this.#scene.resolvers[region]!(name);
+    this.#resolvedAt = this.#scene.now();
     if (this.#pop < 0) this.#pop = siteOf(address);
     return new Pool(`http://${address}`, {
       connections: 6,

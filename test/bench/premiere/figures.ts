@@ -1,13 +1,18 @@
 import type { Fetch } from '../race/origin.ts';
+import { isStarved } from '../race/starvation.ts';
 import { mean, quantile, sum } from '../statistics.ts';
 import type { Sample, Scene } from './browser.ts';
 import type { Contender } from './contenders/cdn.ts';
-import { endOf, PHASES, type Phase, SEGMENTS, startOf } from './program.ts';
+import { during, PHASES, type Phase, SEGMENTS } from './program.ts';
 import { CLIP_PATH, isThumbnail, isVideo } from './site.ts';
 
 export interface Task {
   readonly contender: Contender;
   readonly seed: number;
+  /** The sites that have a PoP and an audience. */
+  readonly pops: readonly number[];
+  /** Time by which it follows the first of the contenders that play together, ms. */
+  readonly delayMs: number;
   /** The last phase that is played. */
   readonly until: Phase;
   /** Further TOML for each site of Presage. */
@@ -23,9 +28,11 @@ export interface Cost {
   readonly backboneBytes: number;
   /** Share of the machine's processor time that anything has used. */
   readonly busy: number;
+  /** Time by which the latest 1 % of the packets were late. */
+  readonly lateMs: number;
 }
 
-export interface Run {
+export interface Run extends Pick<Task, 'seed' | 'pops'> {
   /** In the order of their start. */
   readonly samples: readonly Sample[];
   readonly pages: Scene['pages'];
@@ -53,17 +60,18 @@ export const COLUMNS = {
   cpuSeconds: 'CPU s',
   memoryMiB: 'MiB',
   busy: 'busy %',
+  lateMs: 'packets late ms',
+  starved: 'starved %',
 };
 export type Figures = Record<keyof typeof COLUMNS, number>;
 
+export const isHit = ({ status }: Sample): boolean => /; hit/i.test(status);
 const msOf = (samples: Scene['pages']) => samples.map(({ ms }) => ms);
-const hitsOf = (samples: readonly Sample[]) =>
-  100 * mean(samples.map(({ status }) => Number(/; hit/i.test(status))));
+const hitsOf = (samples: readonly Sample[]) => 100 * mean(samples.map(isHit).map(Number));
 
 /** Waits are those of the readers' requests that got a response. A figure that does not apply is NaN. */
 export function figuresOf({ samples, pages, fetches, late, costs }: Run, phases: readonly Phase[]): Figures {
-  const isWithin = ({ at }: { at: number }) =>
-    phases.some((phase) => at >= startOf(phase) && at < endOf(phase));
+  const isWithin = during(phases);
   const countOf = (wanted: Sample['outcome']) =>
     samples.filter((one) => isWithin(one) && one.outcome === wanted).length;
   const served = samples.filter(({ outcome }) => outcome !== 'failed');
@@ -89,5 +97,7 @@ export function figuresOf({ samples, pages, fetches, late, costs }: Run, phases:
     cpuSeconds: sum(spent.map(({ cpuSeconds }) => cpuSeconds)),
     memoryMiB: Math.max(...spent.map(({ memoryMiB }) => memoryMiB)),
     busy: 100 * Math.max(...spent.map(({ busy }) => busy)),
+    lateMs: Math.max(...spent.map(({ lateMs }) => lateMs)),
+    starved: spent.some(isStarved) ? 100 : 0,
   };
 }

@@ -9,6 +9,11 @@ export const PHASES = Object.keys(SECONDS) as Phase[];
 export const startOf = (phase: Phase): number =>
   PHASES.slice(0, PHASES.indexOf(phase)).reduce((sum, earlier) => sum + 1000 * SECONDS[earlier], 0);
 export const endOf = (phase: Phase): number => startOf(phase) + 1000 * SECONDS[phase];
+/** Returns a filter for events that begin in one of the phases. */
+export const during =
+  (phases: readonly Phase[]) =>
+  ({ at }: { readonly at: number }): boolean =>
+    phases.some((phase) => at >= startOf(phase) && at < endOf(phase));
 export const END_MS = endOf('rule');
 
 export const VISITS_PER_SECOND = 3;

@@ -5,7 +5,6 @@ import { until } from '../../e2e/daemon.ts';
 import { startUnbound } from '../../support/unbound.ts';
 import { clientAddress } from '../race/loads/load.ts';
 import { addressOf } from '../race/network/ports.ts';
-import { ALL_POPS } from '../race/worlds.ts';
 import { LIVE } from './program.ts';
 import { SITES, type Site, zoneOf } from './site.ts';
 
@@ -26,7 +25,11 @@ export const nameOf = (site: Site, client: number): string => namesOf(site)[clie
 export type LookUp = (name: string) => Promise<string>;
 
 /** Starts the unbound of a region. All PoPs are its name servers. */
-export async function startResolver(region: number, directory: string): Promise<LookUp> {
+export async function startResolver(
+  region: number,
+  pops: readonly number[],
+  directory: string,
+): Promise<LookUp> {
   const address = clientAddress(region, 0);
   startUnbound(
     join(directory, `unbound-${region}.conf`),
@@ -36,7 +39,7 @@ export async function startResolver(region: number, directory: string): Promise<
       'access-control: 10.0.0.0/8 allow',
       'prefetch: yes',
     ],
-    Object.fromEntries(SITES.map((site) => [zoneOf(site), ALL_POPS.map(addressOf)])),
+    Object.fromEntries(SITES.map((site) => [zoneOf(site), pops.map(addressOf)])),
   );
   const resolve = async (name: string) => {
     // A Resolver has a cache of its own.
@@ -48,10 +51,14 @@ export async function startResolver(region: number, directory: string): Promise<
     `region ${region} is sent to its PoP`,
     async () => (await resolve(zoneOf('www'))) === addressOf(region),
   );
+  return resolve;
+}
+
+/** Starts the lookups of the other customers. Their start decides when entries expire during the outage. */
+export function playOthers(resolve: LookUp, region: number): void {
   for (const names of SITES.map(namesOf))
     for (const [provider, name] of names.entries())
       void sleep((1000 * TTL_S * provider) / names.length + 100 * region).then(() =>
         setInterval(() => resolve(name).catch(() => undefined), OTHERS_MS),
       );
-  return resolve;
 }

@@ -35,6 +35,12 @@ export const stockOf = (store: number): Stock => ({
   bodyOf: (path) => bodyOf(path, 1),
 });
 
+/** Whether a store starts with a file. */
+export function isStocked(path: string, store: number): boolean {
+  const rank = Number(/\d+/.exec(path)?.[0]);
+  return isThumbnail(path) && (rank < STORED / 2 || (rank - STORED / 2) % STRIPES === store);
+}
+
 export const partsOf = (page: string): string[] => [
   '/assets/site.woff2',
   '/assets/logo.png',

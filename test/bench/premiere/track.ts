@@ -3,10 +3,10 @@ import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { setPriority } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { cpuSeconds, residentMiB, say, watchProcessors } from '../processes.ts';
-import { serveIsolated } from '../race/isolation.ts';
+import { meet, serveIsolated } from '../race/isolation.ts';
 import { Network } from '../race/network/network.ts';
-import { ALL_POPS } from '../race/worlds.ts';
 import { sum } from '../statistics.ts';
 import { editsOf, playAudience, reach } from './audience.ts';
 import type { Scene } from './browser.ts';
@@ -16,7 +16,7 @@ import { startPresage } from './contenders/presage.ts';
 import type { Cost, Run, Task } from './figures.ts';
 import { Origin } from './origin.ts';
 import { DYING, endOf, PHASES, startOf, WORLD } from './program.ts';
-import { startResolver } from './resolvers.ts';
+import { playOthers, startResolver } from './resolvers.ts';
 
 const SCRATCH = '/dev/shm';
 /** Time before the live event at which it is announced, ms. */
@@ -55,12 +55,13 @@ async function watchCosts(scene: Scene, cdn: Cdn, network: Network, endMs: numbe
       memoryMiB: sum(await Promise.all(pids.map(residentMiB))),
       backboneBytes: network.backboneBytes(),
       busy: processors().busy,
+      lateMs: network.lateMs(),
     });
   }
   return costs;
 }
 
-await serveIsolated(async ({ contender, seed, until, site, out }: Task): Promise<Run> => {
+await serveIsolated(async ({ contender, seed, pops, delayMs, until, site, out }: Task): Promise<Run> => {
   execFileSync('mount', ['-t', 'tmpfs', 'premiere', SCRATCH]);
   const network = new Network(WORLD);
   await network.ready;
@@ -71,12 +72,16 @@ await serveIsolated(async ({ contender, seed, until, site, out }: Task): Promise
   await origin.listen(network);
   const traits = CONTENDERS[contender];
   const start = traits.server === 'nginx' ? startNginx : startPresage;
-  const cdn = await start({ ...traits, keep: out, site, network, directory: SCRATCH });
-  const resolvers = await Promise.all(ALL_POPS.map((region) => startResolver(region, SCRATCH)));
+  const cdn = await start({ ...traits, pops, keep: out, site, network, directory: SCRATCH });
+  const resolvers = await Promise.all(pops.map((region) => startResolver(region, pops, SCRATCH)));
   // A busy contender must not delay the origin and the clients.
   setPriority(-15);
+  say(`  ${contender} is set up after ${Math.round(performance.now() / 1000)} s`);
+  // Setting up and clearing away occupy the processors, so neither may overlap with another contender's play.
+  await meet();
+  await sleep(delayMs);
   began = performance.now();
-  say(`  set up in ${Math.round(began / 1000)} s`);
+  resolvers.forEach(playOthers);
 
   const scene: Scene = { origin, resolvers, now, samples: [], pages: [], ruleAt: Number.POSITIVE_INFINITY };
   const endMs = endOf(until);
@@ -88,18 +93,21 @@ await serveIsolated(async ({ contender, seed, until, site, out }: Task): Promise
       await cdn.purge(path);
     });
   const [late, costs] = await Promise.all([
-    playAudience(scene, seed, endMs),
+    playAudience(scene, seed, pops, endMs),
     watchCosts(scene, cdn, network, endMs),
     operate(scene, cdn, network, endMs),
     cdn.published(),
     ...edits,
   ]);
+  await meet();
 
-  const living = ALL_POPS.filter((pop) => pop !== DYING);
+  const living = pops.filter((pop) => pop !== DYING);
   for (const pop of living)
     for (const [extension, text] of Object.entries(await cdn.details(pop)))
       writeFileSync(join(out, `${contender}-${seed}.${WORLD.pops[pop]}.${extension}`), text);
   return {
+    seed,
+    pops,
     samples: scene.samples.sort((a, b) => a.at - b.at),
     pages: scene.pages,
     fetches: origin.fetches,

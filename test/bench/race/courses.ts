@@ -24,18 +24,16 @@ export interface Course
 /** Twice the bytes leave room for headers and partly used blocks. */
 const ROOM_FOR_ALL = 2;
 
-const USUAL = { world: 'global', storage: 0.1, seconds: 75, warmUp: 25, rate: 30 } as const;
+/** Every load has a minute of warm-up, because the hits of a new daemon take three times as long for 45 s. */
+const USUAL = { world: 'global', storage: 0.1, seconds: 120, warmUp: 60, rate: 30 } as const;
 const LOG = {
   ...USUAL,
-  // On this load, the daemons' hits take three times as long during the first 45 s as later.
-  warmUp: 45,
-  seconds: 80,
   isLog: true,
   rate: 40,
   generate: (recipe: Recipe, log: string) => playLog(log, recipe),
 };
-const SINGLES = { ...USUAL, storage: ROOM_FOR_ALL, warmUp: 8 };
-const EVENT = { ...SINGLES, isEvent: true, seconds: 38 };
+const SINGLES = { ...USUAL, storage: ROOM_FOR_ALL };
+const EVENT = { ...SINGLES, isEvent: true, seconds: 90 };
 const STREAM = { ...EVENT, site: 'preset = "hls"', generate: liveEvent('hls') };
 
 export const COURSES: Readonly<Record<string, Course>> = {
@@ -47,30 +45,26 @@ export const COURSES: Readonly<Record<string, Course>> = {
     generate: (recipe, log) => playLog(log, recipe).then(withCookies),
   },
   regional: { ...LOG, title: 'PoPs in one region', world: 'regional' },
-  // Caches hardly warm up on this load.
-  tail: { ...USUAL, title: 'long tail', generate: longTail, seconds: 50, warmUp: 12, rate: 20 },
+  tail: { ...USUAL, title: 'long tail', generate: longTail, rate: 20 },
   crowd: { ...USUAL, title: 'moving crowd', generate: movingCrowd },
   pages: { ...USUAL, title: 'pages with parts', generate: pagesWithParts, storage: 0.25 },
-  // The warm-up includes the first epoch, after which each PoP knows the demand of the others.
   short: {
     ...USUAL,
     title: 'lifetimes of 10 s',
     generate: shortLifetimes,
     storage: ROOM_FOR_ALL,
-    seconds: 65,
-    warmUp: 35,
   },
-  probe: { ...SINGLES, title: 'single misses', generate: probes, seconds: 45 },
+  probe: { ...SINGLES, title: 'single misses', generate: probes, seconds: 97 },
   large: { ...EVENT, title: '16 MB in all regions at once', generate: largeFiles },
   uplink: {
     ...EVENT,
     title: '16 MB, uplink of 100 Mbit/s',
     generate: largeFiles,
     uplinkMbit: 100,
-    seconds: 30,
+    seconds: 82,
   },
-  loss: { ...EVENT, title: '16 MB, 0.5 % loss', generate: largeFiles, loss: 0.005, seconds: 23 },
-  clip: { ...EVENT, title: 'viral clips', generate: clips, seconds: 32 },
+  loss: { ...EVENT, title: '16 MB, 0.5 % loss', generate: largeFiles, loss: 0.005, seconds: 75 },
+  clip: { ...EVENT, title: 'viral clips', generate: clips, seconds: 84 },
   live: { ...STREAM, title: 'HLS' },
   'live-uplink': { ...STREAM, title: 'HLS, uplink of 25 Mbit/s', uplinkMbit: 25 },
   dash: { ...STREAM, title: 'DASH', generate: liveEvent('dash') },

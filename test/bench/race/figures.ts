@@ -1,6 +1,6 @@
 import type { Fetch } from './origin.ts';
 import type { Lane, Plan, Sample } from './plan.ts';
-import { ALL_POPS, THINK_MS } from './worlds.ts';
+import { THINK_MS } from './worlds.ts';
 
 /** nginx polls its cache lock every 500 ms, and reports a request that waited for it as a hit. */
 const LOCK_POLL_MS = 450;
@@ -13,6 +13,8 @@ export interface Figures {
   /** Failed requests, including those of the warm-up. */
   readonly errors: number;
   readonly mean: number;
+  /** The mean in the first minute of the load, while processes are new and caches empty. */
+  readonly firstMinute: number;
   readonly p99: number;
   readonly meanByPop: readonly number[];
   readonly routes: Partial<Record<Route, { readonly share: number; readonly mean: number }>>;
@@ -52,13 +54,13 @@ function routeOf(sample: Sample, fetches: readonly Fetch[]): Route {
 
 export function figuresOf(
   { samples: all, fetches, traffic, cpuSeconds }: Lane,
-  { warmUpMs, load: { files } }: Plan,
+  { world, warmUpMs, load: { files } }: Plan,
 ): Figures {
   const samples = all.filter(({ at }) => at >= warmUpMs);
   const counted = fetches.filter(({ at }) => at >= warmUpMs);
   const times = Float64Array.from(samples, ({ ms }) => ms).sort();
   const byPop = (some: readonly Sample[]) =>
-    ALL_POPS.map((pop) => meanOf(some.filter((sample) => sample.pop === pop)));
+    world.pops.map((_, pop) => meanOf(some.filter((sample) => sample.pop === pop)));
   const routes = [...Map.groupBy(samples, (sample) => routeOf(sample, fetches))].map(([route, some]) => [
     route,
     { share: some.length / samples.length, mean: meanOf(some) },
@@ -70,6 +72,7 @@ export function figuresOf(
     requests: samples.length,
     errors: all.filter(({ error }) => error !== undefined).length,
     mean: meanOf(samples),
+    firstMinute: meanOf(all.filter(({ at }) => at < 60_000)),
     p99: times[Math.floor(0.99 * (times.length - 1))] ?? 0,
     meanByPop: byPop(samples),
     routes: Object.fromEntries(routes),

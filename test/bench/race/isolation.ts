@@ -5,6 +5,8 @@ import { join } from 'node:path';
 import { available, installed, PATH } from '../../support/programs.ts';
 import type { Outcome, Plan } from './plan.ts';
 
+const MEETING = 'meeting';
+
 /** Whether this machine can run a race. */
 export const canRace = (): boolean =>
   installed('nginx', 'ip', 'unshare') &&
@@ -13,12 +15,13 @@ export const canRace = (): boolean =>
 /**
  * Runs a program as the first process of new namespaces for processes, mounts and the network. When that process ends, for
  * whatever reason, the kernel ends all servers and removes their devices and files. Nothing has a name outside, so
- * several races can run side by side, and none can reach another host.
+ * several races can run side by side, and none can reach another host. The program's `meet` waits for `barrier`.
  */
 export async function runIsolated<Task extends object, Result>(
   program: string,
   task: Task,
   signal?: AbortSignal,
+  barrier?: () => Promise<void>,
 ): Promise<Result> {
   const namespaces = ['--net', '--pid', '--fork', '--kill-child', '--mount-proc'];
   const child = spawn('unshare', [...namespaces, process.execPath, program], {
@@ -29,13 +32,37 @@ export async function runIsolated<Task extends object, Result>(
     signal,
   });
   let outcome: Result | undefined;
-  child.once('message', (message: Result) => {
-    outcome = message;
+  child.on('message', async (message: Result | typeof MEETING) => {
+    if (message === MEETING) {
+      await barrier?.();
+      child.send(MEETING);
+    } else outcome = message;
   });
   child.send(task);
   const [code] = await once(child, 'close');
   if (!outcome) throw new Error(`the race ended without a result, with exit code ${code}`);
   return outcome;
+}
+
+/** Runs a program for each task at the same time, in separate namespaces. If one fails, all end. */
+export function runTogether<Task extends object, Result>(
+  program: string,
+  tasks: readonly Task[],
+): Promise<Result[]> {
+  const waiting: (() => void)[] = [];
+  const barrier = (): Promise<void> =>
+    new Promise((resolve) => {
+      if (waiting.push(resolve) === tasks.length) for (const release of waiting.splice(0)) release();
+    });
+  const end = new AbortController();
+  const runs = tasks.map((task) => runIsolated<Task, Result>(program, task, end.signal, barrier));
+  return Promise.all(runs).finally(() => end.abort());
+}
+
+/** Waits until all programs of `runTogether` have called it. */
+export async function meet(): Promise<void> {
+  process.send?.(MEETING);
+  await once(process, 'message');
 }
 
 export const runPlan = (plan: Plan, signal?: AbortSignal): Promise<Outcome> =>

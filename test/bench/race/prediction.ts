@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { ReplayOutcome } from '../../../node/cli/simulation/comparison.ts';
-import { PRESAGE } from './contenders/presage.ts';
+import { PRESAGE } from '../../e2e/daemon.ts';
 import { clientAddress, HOST } from './loads/load.ts';
 import { LAST_MILE_MS } from './loads/pages.ts';
 import type { Plan, Sample } from './plan.ts';

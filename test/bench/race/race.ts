@@ -4,6 +4,7 @@ import type { BenchOptions, BenchResult } from '../bench.ts';
 import { absent, dataPath } from '../data-sets.ts';
 import { say } from '../processes.ts';
 import { median } from '../statistics.ts';
+import { useBundle } from './bundle.ts';
 import { COURSES, type Course } from './courses.ts';
 import { figuresOf, requestLog } from './figures.ts';
 import { canRace, runPlan } from './isolation.ts';
@@ -12,21 +13,22 @@ import { CONTENDERS, type ContenderName } from './network/ports.ts';
 import type { Plan } from './plan.ts';
 import { predictedRatio } from './prediction.ts';
 import { progressOf, type Run, ratioOf, tablesOf } from './table.ts';
-import { WORLDS } from './worlds.ts';
+import { popCountOf, shrunk, WORLDS } from './worlds.ts';
 
 const NASA = 'nasa-http-1995-08-01.tsv';
 
 export const USAGE = `npm run bench -- race [LOAD…] [OPTION…]
-Races five PoPs of Presage against nginx and nginx with a shield, across real distances. Needs root on Linux.
-LOAD is one of ${Object.keys(COURSES).join(', ')}. Default: all, in 20 minutes per run.
+Races the bundle of Presage against nginx and nginx with a shield, across real distances. Needs root on Linux.
+LOAD is one of ${Object.keys(COURSES).join(', ')}. Default: all, in 30 minutes per run.
 The load browser, in which Chromium opens real sites, has options of its own: race browser --help.`;
 
 export const FLAGS = {
   runs: 'Runs of each load, with the seeds 1, 2 and so on. Default: 1.',
+  pops: 'PoPs of each contender, 3 to 5. Use fewer if runs starve. Default: 5.',
   results: 'File to which each run is appended. Runs that it already has are not repeated.',
   log: `Access log for regional and the loads that begin with log. Default: ${NASA} in PRESAGE_DATA.`,
   seconds: 'Duration of a run, including the warm-up. Default: that of the load.',
-  'warm-up': 'Seconds at the start that are not counted. Default: the same share as usual.',
+  'warm-up': 'Seconds at the start that are not counted. Default: 60, or the same share of --seconds.',
   rate: 'Requests per second at all PoPs together. Default: that of the load.',
   world: `Distances: ${Object.keys(WORLDS).join(', ')}. Default: those of the load.`,
   site: `Further TOML for the site in the charter, such as 'shield = "off"'.`,
@@ -40,6 +42,7 @@ interface Heat {
   readonly name: string;
   readonly course: Course;
   readonly seed: number;
+  readonly pops: number;
   /** Path of the access log, for the loads that play one. */
   readonly log: string;
   readonly site: string;
@@ -77,20 +80,21 @@ function heatsOf({ cases, flags }: BenchOptions): Heat[] {
     say(`${name} is skipped: ${absent(NASA)}, or use --log`);
     return [];
   });
+  const pops = popCountOf(flags.pops);
   const seeds = Array.from({ length: numberOf(flags, 'runs', 1, 100, 1) }, (_, index) => index + 1);
   return seeds.flatMap((seed) =>
-    courses.map((course) => ({ ...course, seed, site: flags.site ?? course.course.site ?? '' })),
+    courses.map((course) => ({ ...course, seed, pops, site: flags.site ?? course.course.site ?? '' })),
   );
 }
 
-const keyOf = ({ course: { title, seconds, warmUp, rate, world }, seed, site }: Heat): string =>
-  JSON.stringify([title, seconds, warmUp, rate, site, seed, world]);
+const keyOf = ({ course: { title, seconds, warmUp, rate, world }, seed, pops, site }: Heat): string =>
+  JSON.stringify([title, seconds, warmUp, rate, site, seed, world, pops]);
 
 async function runHeat(heat: Heat, out: string | undefined, signal: AbortSignal): Promise<Run> {
-  const { name, course, seed, log, site } = heat;
-  const load = await course.generate({ ...course, seed }, log);
+  const { name, course, seed, pops, log, site } = heat;
+  const load = await course.generate({ ...course, seed, pops }, log);
   const plan: Plan = {
-    world: { ...WORLDS[course.world], uplinkMbit: course.uplinkMbit, loss: course.loss },
+    world: { ...shrunk(WORLDS[course.world], pops), uplinkMbit: course.uplinkMbit, loss: course.loss },
     isEvent: course.isEvent === true,
     load,
     warmUpMs: 1000 * course.warmUp,
@@ -137,6 +141,7 @@ export async function run(options: BenchOptions): Promise<BenchResult> {
   for (const name of ['SIGINT', 'SIGTERM']) process.on(name, () => interruption.abort());
   for (const heat of heats.filter((one) => !finished.has(keyOf(one)))) {
     if (signal.aborted) break;
+    useBundle();
     say(`${heat.course.title}, run ${heat.seed}`);
     try {
       const done = await runHeat(heat, out, signal);

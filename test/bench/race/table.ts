@@ -18,7 +18,7 @@ export interface Run {
 }
 
 /** Divides a time of Presage by that of the better nginx. */
-export const ratioOf = ({ presage, nginx, shield }: Run, time: 'mean' | 'p99'): number =>
+export const ratioOf = ({ presage, nginx, shield }: Run, time: 'mean' | 'firstMinute' | 'p99'): number =>
   presage[time] / Math.min(nginx[time], shield[time]);
 
 export function markdown(titles: readonly string[], rows: readonly (readonly string[])[]): string {
@@ -47,6 +47,7 @@ function ratioRow(title: string, runs: readonly Run[]): string[] {
     title,
     `**${of((run) => ratioOf(run, 'mean'))}**${runs.length > 1 ? ` (${range.join(' to ')})` : ''}`,
     of((run) => ratioOf(run, 'p99')),
+    of((run) => ratioOf(run, 'firstMinute')),
     of(({ presage, nginx }) => presage.originBytes / nginx.originBytes),
     worstPop(runs),
     runs[0]?.predicted === null ? '' : of(({ predicted }) => predicted ?? 0),
@@ -63,6 +64,7 @@ function absoluteRow(title: string, runs: readonly Run[]): string[] {
     title,
     `${runs.length}`,
     ofEach(({ mean }) => mean, 0),
+    ofEach(({ firstMinute }) => firstMinute, 0),
     ofEach(({ routes }) => 100 * (routes.hit?.share ?? 0), 0),
     ofEach(({ originBytes }) => originBytes / 1e6, 1),
     ofEach(({ originBytes, fileBytes }) => originBytes / fileBytes, 2),
@@ -103,9 +105,10 @@ export function tablesOf(all: readonly Run[]): string {
   return [
     markdown(
       [
-        'load',
+        `load, at ${all[0]?.pops.length} PoPs`,
         'mean ÷ better nginx',
         'p99',
+        'mean of the first minute',
         'origin bytes ÷ plain nginx',
         'worst PoP ÷ its nginx',
         '`simulate`',
@@ -117,6 +120,7 @@ export function tablesOf(all: readonly Run[]): string {
         'nginx / with a shield / Presage',
         'runs',
         'mean, ms',
+        'first minute, ms',
         'hits, %',
         'origin, MB',
         '÷ size of the files',
@@ -145,7 +149,7 @@ export function progressOf(run: Run): string {
   });
   const machine = `processors ${Math.round(100 * busy)} % busy (harness: ${Math.round(100 * own)} % of one), packets up to ${lateMs + 1} ms late`;
   return [
-    `  mean ${ratioOf(run, 'mean').toFixed(2)} of the better nginx, simulated ${run.predicted?.toFixed(2) ?? 'never'}; ${machine}`,
+    `  mean ${ratioOf(run, 'mean').toFixed(2)} of the better nginx, simulated ${run.predicted?.toFixed(2) ?? 'never'}; ${machine}${isStarved(run.conditions) ? ': starved' : ''}`,
     ...lines,
   ].join('\n');
 }

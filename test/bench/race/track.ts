@@ -14,7 +14,6 @@ import { Network } from './network/network.ts';
 import { addressOf, type ContenderName, portOf } from './network/ports.ts';
 import { type Fetch, startOrigin } from './origin.ts';
 import type { Lane, Outcome, Plan, Sample } from './plan.ts';
-import { ALL_POPS } from './worlds.ts';
 
 interface Contender {
   readonly name: ContenderName;
@@ -40,7 +39,7 @@ async function startContender(
     delayMs,
     fetches: await startOrigin(network, portOf(name, 'origin'), plan.load, () => loadTime() - delayMs),
     servers: await (name === 'presage' ? startPresage(stage) : startNginx(name, stage)),
-    clients: ALL_POPS.map((pop) => new Clients(addressOf(pop), portOf(name, 'http'))),
+    clients: plan.world.pops.map((_, pop) => new Clients(addressOf(pop), portOf(name, 'http'))),
     samples: [],
   };
 }

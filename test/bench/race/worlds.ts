@@ -1,12 +1,14 @@
 import { places, roundTripMs } from '../../../node/cli/demo/load/places.ts';
 
+/** Usual and maximum number of PoPs. */
 export const POPS = 5;
 /** Sites 0 to 4 are the PoPs, and the next one is the origin. */
 export const ORIGIN = POPS;
 /** Site of the clients that have addresses of their own. For distances, those of each further region count as the next site. */
 export const CLIENTS = ORIGIN + 1;
 const LAST_MILE_MS = 10;
-export const ALL_POPS: readonly number[] = Array.from({ length: POPS }, (_, pop) => pop);
+export const firstPops = (length: number): number[] => Array.from({ length }, (_, pop) => pop);
+export const ALL_POPS: readonly number[] = firstPops(POPS);
 /** Time that the origin takes for each response, ms. */
 export const THINK_MS = 30;
 /** Rate of each direction between two sites: 200 Mbit/s. */
@@ -51,6 +53,20 @@ export const WORLDS = {
     origin: [135, 150, 160, 165, 170],
   },
 } satisfies Record<string, World>;
+
+/** Parses the option `--pops`. */
+export function popCountOf(text = `${POPS}`): number {
+  if (/^[345]$/.test(text)) return Number(text);
+  throw new Error(`--pops ${text}: choose from 3, 4, 5`);
+}
+
+/** Returns a world with only its first `count` PoPs. */
+export const shrunk = (world: World, count: number): World => ({
+  ...world,
+  pops: world.pops.slice(0, count),
+  between: world.between.slice(0, count).map((row) => row.slice(0, count)),
+  origin: world.origin.slice(0, count),
+});
 
 /** Returns the round trip between two sites, ms. */
 export function roundTripOf(world: World, from: number, to: number): number {

@@ -28,7 +28,17 @@ export const CONTENDERS = {
 } satisfies Record<string, Traits>;
 export type Contender = keyof typeof CONTENDERS;
 
+/** The nginx whose operator knows as much as that of each Presage. */
+export const RIVALS: Partial<Record<Contender, Contender>> = {
+  presage: 'nginx',
+  'presage-untold': 'nginx-untold',
+  'presage-feed': 'nginx-feed',
+  'no-forecasts': 'nginx',
+};
+
 export interface Stage extends Traits {
+  /** The sites that have a PoP. */
+  readonly pops: readonly number[];
   /** A directory that all runs share. */
   readonly keep: string;
   /** See `Task.site`. */
@@ -40,7 +50,7 @@ export interface Stage extends Traits {
 
 /** A running contender, with what its operator does. */
 export interface Cdn {
-  /** By site. */
+  /** By PoP, followed by those of a shield. */
   readonly processes: readonly (readonly ChildProcess[])[];
   /** Reacts to the new articles in the feed, unless the servers do that themselves. */
   published(): Promise<unknown>;

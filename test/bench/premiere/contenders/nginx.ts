@@ -8,15 +8,13 @@ import { stop } from '../../http-servers.ts';
 import { nginxConfig } from '../../race/contenders/nginx.ts';
 import { clientAddress } from '../../race/loads/load.ts';
 import { addressOf } from '../../race/network/ports.ts';
-import { ALL_POPS, ORIGIN } from '../../race/worlds.ts';
+import { ORIGIN } from '../../race/worlds.ts';
 import { ORIGIN_ADDRESS } from '../origin.ts';
 import { fillNginx, nginxFileOf } from '../prefill.ts';
 import { hostOf, NEW_ARTICLES, partsOf, RULE, stockOf } from '../site.ts';
 import { type Cdn, type Stage, storePattern } from './cdn.ts';
 import { startGdnsd } from './gdnsd.ts';
 
-/** The shield is a sixth machine, beside the origin. */
-const CACHES = [...ALL_POPS, ORIGIN];
 const BLOCK_BYTES = 4_096;
 /** nginx does not tell when a reload has taken effect. */
 const RELOAD_MS = 1_000;
@@ -67,6 +65,8 @@ function warm(pop: number): Promise<void> {
 }
 
 export async function startNginx(stage: Stage): Promise<Cdn> {
+  // The shield is a further machine, beside the origin.
+  const caches = [...stage.pops, ORIGIN];
   const homeOf = (site: number) => join(stage.directory, `nginx-${site}`);
   const configure = (site: number, rule?: string) =>
     writeFileSync(join(homeOf(site), 'nginx.conf'), configOf(site, rule));
@@ -76,26 +76,26 @@ export async function startNginx(stage: Stage): Promise<Cdn> {
     await storePattern(site);
     return { process: child, url: `http://${addressOf(site)}` };
   };
-  for (const site of CACHES) {
+  for (const site of caches) {
     mkdirSync(homeOf(site));
     configure(site);
   }
-  for (const server of await Promise.all(CACHES.map(start))) await stop(server);
-  for (const site of CACHES) fillNginx(homeOf(site), stockOf(site));
-  const servers = await Promise.all(CACHES.map(start));
+  for (const server of await Promise.all(caches.map(start))) await stop(server);
+  for (const site of caches) fillNginx(homeOf(site), stockOf(site));
+  const servers = await Promise.all(caches.map(start));
   return {
-    processes: servers.map((server, site) => [
+    processes: servers.map((server, at) => [
       server.process,
-      ...(site === ORIGIN ? [] : [startGdnsd(stage, site)]),
+      ...(caches[at] === ORIGIN ? [] : [startGdnsd(stage, at)]),
     ]),
-    published: async () => stage.hasFeed && Promise.all(ALL_POPS.map(warm)),
+    published: async () => stage.hasFeed && Promise.all(stage.pops.map(warm)),
     // The free nginx has no purges, so operators delete its files, at the shield first.
     async purge(path) {
-      for (const site of CACHES.toReversed()) rmSync(nginxFileOf(homeOf(site), path), { force: true });
+      for (const site of caches.toReversed()) rmSync(nginxFileOf(homeOf(site), path), { force: true });
     },
     announce: async () => undefined,
     changeRule() {
-      for (const pop of ALL_POPS) {
+      for (const pop of stage.pops) {
         configure(pop, `location ${RULE.folder} { ${PROXY} add_header ${RULE.name} ${RULE.value}; }`);
         servers[pop]!.process.kill('SIGHUP');
       }

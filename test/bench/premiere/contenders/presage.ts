@@ -2,10 +2,10 @@ import { execFileSync, spawn } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Result } from '../../../../node/admin/rpc/methods/methods.ts';
-import { awaitReady, type Daemon, http, until } from '../../../e2e/daemon.ts';
-import { isMeshed, mapOf, outputOf, PRESAGE } from '../../race/contenders/presage.ts';
+import { awaitReady, type Daemon, http, PRESAGE, until } from '../../../e2e/daemon.ts';
+import { isMeshed, mapOf, outputOf } from '../../race/contenders/presage.ts';
 import { addressOf } from '../../race/network/ports.ts';
-import { ALL_POPS, ORIGIN } from '../../race/worlds.ts';
+import { ORIGIN, shrunk } from '../../race/worlds.ts';
 import { oldLog } from '../audience.ts';
 import { ORIGIN_ADDRESS } from '../origin.ts';
 import { fillPresage } from '../prefill.ts';
@@ -19,9 +19,9 @@ const PRESETS: Record<Site, string> = { www: 'static', video: 'vod', live: 'hls'
 const SECRET = Buffer.alloc(32, 'premiere');
 
 /** GeoIP does not know these addresses, so the charter has the same map as gdnsd. */
-const charterOf = ({ hasForecasts, hasFeed, site: further }: Stage, rule: string): string =>
+const charterOf = ({ hasForecasts, hasFeed, pops, site: further }: Stage, rule: string): string =>
   [
-    ...mapOf(WORLD),
+    ...mapOf(shrunk(WORLD, pops.length)),
     hasForecasts ? '' : 'horizon = "1s"',
     ...SITES.flatMap((site) => [
       '[[sites]]',
@@ -47,14 +47,14 @@ const launch = ({ network, directory }: Stage, site: number, words: readonly str
 function start(stage: Stage, pop: number, flags: readonly string[]): Promise<Daemon> {
   const link = `--capacity-bandwidth=${WORLD.linksMbit[pop]! / 8}MB/s`;
   const data = join(stage.directory, dataOf(pop));
-  // Five PoPs share the cores, and each nginx has one worker too.
   const words = ['start', `--data-dir=${data}`, '--http=:80', link, ...flags];
   return awaitReady(launch(stage, pop, words), data);
 }
 
 async function meshed(starts: readonly Promise<Daemon>[]): Promise<Daemon[]> {
   const all = await Promise.all(starts);
-  for (const daemon of all) await until('every PoP is connected to every other', () => isMeshed(daemon));
+  for (const daemon of all)
+    await until('every PoP is connected to every other', () => isMeshed(daemon, all.length));
   return all;
 }
 
@@ -76,15 +76,15 @@ async function install(stage: Stage): Promise<string[][]> {
   ];
   const starts = [start(stage, 0, identities[0]!)];
   await starts[0];
-  for (const pop of ALL_POPS.slice(1)) {
+  for (const pop of stage.pops.slice(1)) {
     identities.push([`--join=${await atFirst('invite', `${WORLD.pops[pop]}@${addressOf(pop)}`)}`]);
     starts.push(start(stage, pop, identities[pop]!));
   }
   const empty = await meshed(starts);
   // The first PoP had one site for all hosts.
   await apply({ ...stage, ...CONTENDERS.presage }, '', '--force', '--now');
-  await Promise.all(ALL_POPS.map(storePattern));
-  writeFileSync(join(stage.directory, 'access.log'), oldLog(Date.now()));
+  await Promise.all(stage.pops.map(storePattern));
+  writeFileSync(join(stage.directory, 'access.log'), oldLog(Date.now(), stage.pops));
   await atFirst('ingest', 'access.log', `--host=${hostOf('www')}`);
   await Promise.all(empty.map((daemon) => daemon.stop()));
   const site = { host: hostOf('www'), secret: SECRET };

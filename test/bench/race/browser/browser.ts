@@ -1,8 +1,9 @@
 import { existsSync, mkdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { PRESAGE } from '../../../e2e/daemon.ts';
 import { findProgram } from '../../../support/programs.ts';
 import type { BenchOptions, BenchResult } from '../../bench.ts';
-import { PRESAGE } from '../contenders/presage.ts';
+import { useBundle } from '../bundle.ts';
 import { canRace, runIsolated } from '../isolation.ts';
 import { CONTENDERS_MAX } from '../network/ports.ts';
 import { type Entrant, LINKS, type Outcome, PAGES, type Plan, type Sample, VISITS } from './plan.ts';
@@ -63,7 +64,10 @@ function planOf({ cases, flags }: BenchOptions): Plan {
       'this race needs root on Linux, chromium-headless-shell or chromium, nginx, iproute2 and util-linux',
     );
   return {
-    entrants,
+    // Other checkouts run from their sources, so this one must too if it is compared with them.
+    entrants: cases.every((word) => BUILT_IN.includes(word))
+      ? entrants.map(({ name }) => ({ name, program: useBundle() }))
+      : entrants,
     rounds,
     pages: someOf('pages', PAGES, flags.pages),
     visits: someOf('visits', VISITS, flags.visits),

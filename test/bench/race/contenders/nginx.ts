@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { Client } from 'undici';
 import { until } from '../../../e2e/daemon.ts';
 import { addressOf, type ContenderName, portOf, type Service } from '../network/ports.ts';
-import { ALL_POPS, ORIGIN } from '../worlds.ts';
+import { ORIGIN } from '../worlds.ts';
 import type { Server, Stage } from './contender.ts';
 
 const TICK_MS = 500;
@@ -53,7 +53,7 @@ const configOf = (listen: string, upstream: string, tick: string, budget: number
     }
   }`);
 
-/** Starts nginx at every PoP. For `nginx-shield`, they fetch through a sixth one near the origin. */
+/** Starts nginx at every PoP. For `nginx-shield`, they fetch through a further one near the origin. */
 export function startNginx(contender: ContenderName, { plan, network, directory }: Stage): Promise<Server[]> {
   const shieldSite = plan.isEvent ? 0 : ORIGIN;
   const hasPlayers = plan.load.requests.some(({ startBytes }) => startBytes);
@@ -82,6 +82,6 @@ export function startNginx(contender: ContenderName, { plan, network, directory 
     return { name, pid, details: async () => ({ log: readFileSync(join(home, 'log'), 'utf8') }) };
   };
   const hasShield = contender === 'nginx-shield';
-  const pops = ALL_POPS.map((pop) => start(pop, 'http', hasShield ? 'shield' : 'origin'));
+  const pops = plan.world.pops.map((_, pop) => start(pop, 'http', hasShield ? 'shield' : 'origin'));
   return Promise.all(hasShield ? [...pops, start(shieldSite, 'shield', 'origin')] : pops);
 }

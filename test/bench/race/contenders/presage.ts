@@ -1,17 +1,16 @@
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { createCharter, createFounders, createOperator, createPop } from '../../../../node/cluster/issue.ts';
-import { awaitReady, type Daemon, http, until } from '../../../e2e/daemon.ts';
+import { awaitReady, type Daemon, http, PRESAGE, until } from '../../../e2e/daemon.ts';
 import { clientNetwork, HOST } from '../loads/load.ts';
 import { addressOf, gatewayOf, portOf, type Service } from '../network/ports.ts';
 import type { Plan } from '../plan.ts';
-import { ORIGIN, POPS, roundTripOf, type World } from '../worlds.ts';
+import { ORIGIN, roundTripOf, type World } from '../worlds.ts';
 import type { Server, Stage } from './contender.ts';
 
-export const PRESAGE = resolve(import.meta.dirname, '../../../../node/presage.ts');
 /** Round trip within a region, for the charter, ms. */
 const LOCAL_MS = 5;
 /** Exit code of a command whose change is in effect, but has not reached every PoP. */
@@ -75,7 +74,6 @@ export async function startPresage({ plan, network, directory }: Stage): Promise
       'data-dir': join(directory, name),
       http: endpointOf(pop, 'http'),
       'http-trusted': gatewayOf(pop),
-      // Five PoPs share the cores, and each nginx has one worker too.
       dns: 'off',
       metrics: endpointOf(pop, 'metrics'),
       listen: p2pOf(pop),
@@ -97,7 +95,8 @@ export async function startPresage({ plan, network, directory }: Stage): Promise
     return awaitReady(child, flags['data-dir']);
   });
   const daemons = await Promise.all(starts);
-  for (const daemon of daemons) await until('every PoP is connected to every other', () => isMeshed(daemon));
+  for (const daemon of daemons)
+    await until('every PoP is connected to every other', () => isMeshed(daemon, daemons.length));
   return daemons.map((daemon, pop) => ({
     name: identities[pop]!.name,
     pid: daemon.process.pid,
@@ -123,7 +122,7 @@ export async function outputOf(child: ChildProcessByStdio<null, Readable, Readab
   return out.trim();
 }
 
-export async function isMeshed(daemon: Daemon, pops = POPS): Promise<boolean> {
+export async function isMeshed(daemon: Daemon, pops: number): Promise<boolean> {
   const { peers } = await daemon.rpc<{ peers: { connected: number } }>('status');
   return peers.connected === pops - 1;
 }

@@ -67,6 +67,8 @@ export interface Recipe {
   readonly warmUp: number;
   /** Mean requests per second at all PoPs together. */
   readonly rate: number;
+  /** Default: `POPS`. */
+  readonly pops?: number;
 }
 
 /** The clients of a PoP have addresses in one /12, and state them in X-Forwarded-For. */

@@ -8,7 +8,7 @@ import { type File, HOST, type Load, type Recipe, SIZE_MAX } from './load.ts';
  * Plays the first complete responses to GET in an access log, compressed to the recipe's rate. A file has the size of
  * its largest response, and a hash assigns the clients to PoPs.
  */
-export async function playLog(file: string, { seed, rate, seconds }: Recipe): Promise<Load> {
+export async function playLog(file: string, { seed, rate, seconds, pops = POPS }: Recipe): Promise<Load> {
   const wanted = Math.round(rate * seconds);
   const usable: LogEntry[] = [];
   for await (const batch of readLogFile(file, { host: HOST }))
@@ -26,7 +26,7 @@ export async function playLog(file: string, { seed, rate, seconds }: Recipe): Pr
     const path = url.replace(/[^\w./-]|(?<=\/)\./g, '_').replace(/\/+/g, '/');
     files.set(path, { size: Math.min(SIZE_MAX, Math.max(bytes, files.get(path)?.size ?? 0)) });
     const hash = hash32(client, seed);
-    return { at: (at - start) / speed, pop: hash % POPS, client: hash >>> 8, path };
+    return { at: (at - start) / speed, pop: hash % pops, client: hash >>> 8, path };
   });
   return { files, requests, speed };
 }

@@ -33,7 +33,7 @@ const REQUESTS_PER_VISIT = 5 + EAGER_IMAGES + READS_ON + READS_ON ** 2;
  * background after the style sheet. It defers the other images until the style sheet has arrived, and lazy ones until
  * the reader scrolls.
  */
-export function pagesWithParts({ seed, rate, seconds }: Recipe): Load {
+export function pagesWithParts({ seed, rate, seconds, pops = POPS }: Recipe): Load {
   const random = seededRandom(seed);
   const files = new Map<string, File>();
   const part = (path: string, file: File, afterMs = REACTION_MS): Part => {
@@ -69,7 +69,7 @@ export function pagesWithParts({ seed, rate, seconds }: Recipe): Load {
     const deferred = eager.slice(1).map((image) => ({ ...image, referrer: path }));
     const styled = { ...styles, parts: [font, background, ...deferred] };
     const parts = [styled, script, ...eager.slice(0, 1), ...reached];
-    return { at, pop: below(random, POPS), client, path, parts };
+    return { at, pop: below(random, pops), client, path, parts };
   });
   return { files, requests };
 }
