@@ -1,21 +1,27 @@
-/**
- * Finds the public data sets, which are not part of the repository. They are in the folder `PRESAGE_DATA`, by default
- * `../shared/data`.
- */
-import { existsSync } from 'node:fs';
-import { resolve } from 'node:path';
+// Finds the public data sets, which are not part of the repository.
 
-const FOLDER = resolve(process.env.PRESAGE_DATA ?? resolve(import.meta.dirname, '../../../shared/data'));
+import { existsSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { resolve } from 'node:path';
+import { UNAVAILABLE } from './data/catalogue.ts';
+
+const BESIDE_CHECKOUT = resolve(import.meta.dirname, '../../../shared/data');
+export const DATA_FOLDER: string = resolve(
+  process.env.PRESAGE_DATA ??
+    (existsSync(BESIDE_CHECKOUT) ? BESIDE_CHECKOUT : resolve(homedir(), '.cache/presage/data')),
+);
 
 /** Returns the path of a data set, or undefined if it is missing. */
 export function dataPath(name: string): string | undefined {
-  const path = resolve(FOLDER, name);
+  const path = resolve(DATA_FOLDER, name);
   return existsSync(path) ? path : undefined;
 }
 
 /** Returns the message for a missing data set. */
 export const absent = (name: string): string =>
-  `${name} not found: get it as docs/measurements.md#data describes, and set PRESAGE_DATA to its folder`;
+  name in UNAVAILABLE
+    ? `${name} not found. It cannot be fetched, because ${UNAVAILABLE[name]}`
+    : `${name} not found in ${DATA_FOLDER}: fetch it with "npm run data", or set PRESAGE_DATA to its folder`;
 
 /** Returns the path of a data set. Throws if it is missing. */
 export function dataFile(name: string): string {
