@@ -491,7 +491,7 @@ export class Utility {
     return Math.max(
       this.#counted(resource, now),
       this.anticipated(resource),
-      this.uses.rate(resource),
+      this.#rateByClass(resource, now),
       inherited,
     );
   }
@@ -560,6 +560,16 @@ export class Utility {
   #counted(resource: number, now: number): number {
     const measured = this.weights.expected(this.#measure(resource, now, this.#rates));
     return Math.max(measured, this.#borrowed[resource] ?? 0);
+  }
+
+  /**
+   * Returns the requests per second that similar files get here, which let a new file into a full store. The class does not
+   * know when a file has left the front page, so it promises no more than the last minutes at the other PoPs do. Otherwise,
+   * unused replicas would displace requested files for days.
+   */
+  #rateByClass(resource: number, now: number): number {
+    const rate = this.uses.rate(resource);
+    return rate && Math.min(rate, this.#measure(resource, now, this.#rates)[SPEEDS] ?? 0);
   }
 
   #missMs(resource: number): number {

@@ -246,7 +246,7 @@ describe('Utility', () => {
     });
   });
 
-  it('values a file that one client wanted elsewhere by how soon similar files were wanted here', () => {
+  it('values a file by how soon similar files were wanted here, while it is wanted elsewhere', () => {
     const { cluster, utility } = createUtility({ storage: 1e9, sizeOf: () => 40_000 });
     const report = (resources: number[], now: number) => {
       cluster.add(
@@ -270,6 +270,7 @@ describe('Utility', () => {
     for (const resource of [0, 1, 2]) utility.count(resource, 1_010 + 5 * resource);
     report([20], 1_030);
     expect(utility.demandElsewhere(20, 1_030)?.kind).toBe('demand');
+    expect(utility.expected(20, 1_030 + 3_600)).toBeLessThan(utility.expected(0, 1_030 + 3_600));
   });
 
   it('explains a refused replication by its chance, the trust and the reason', () => {
