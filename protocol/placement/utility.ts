@@ -82,12 +82,14 @@ const NEW_REQUESTS_MAX = 2;
 /** Maximum number of resources with the demand of another PoP, and the half-life in which counts take its place, s. */
 const INHERITED = { max: 65_536, halfLifeS: 3_600 };
 /** Time without a request after which counts say little about the next hours, s, or the horizon if that is shorter. */
-const QUIET_S = 1_800;
+const QUIET_S = 7_200;
+/** Time after a purge from which a forecast may fetch the file from the origin again, s. */
+const PURGED_S = 1_800;
 /**
  * Times since the last request that divide claims into classes, s. For hours after a peak, short-term models still expect
  * its files. Those claims fail, and must not cost the credit of the ones that foresee the next peak.
  */
-const SILENCES_S = [4 * QUIET_S, 16 * QUIET_S, 64 * QUIET_S];
+const SILENCES_S = [QUIET_S, 4 * QUIET_S, 16 * QUIET_S];
 /** Requests within the horizon from which a forecast opens a claim, and from which that claim is in the sure class. */
 const CLAIMED_REQUESTS = { least: 0.25, sure: 3 };
 
@@ -320,7 +322,7 @@ export class Utility {
     // What a purge has removed comes back from the origin only by `warm`, at the origin's pace, or for a client.
     const isPurged = this.#purges.isPurgedSince(resource, now - this.counts.silence(resource, now));
     const isLongAgo =
-      this.forecastCredit.isOpen(resource) && !this.#purges.isPurgedSince(resource, now - QUIET_S);
+      this.forecastCredit.isOpen(resource) && !this.#purges.isPurgedSince(resource, now - PURGED_S);
     if (isPurged && !isLongAgo && !surroundings.nearestPeer(resource)) return undefined;
     const order = this.#demandOrder(resource, now);
     return this.#refusal(order) ? undefined : order;
