@@ -57,21 +57,7 @@ export const isWarming = (kind: ReplicationKind): kind is WarmKind =>
 const paysLater = ({ kind }: ReplicationAccount): boolean => kind === 'demand';
 
 /** Trust before the first outcome. */
-const FIRST_TRUST: Readonly<Record<ReplicationKind, number>> = {
-  companions: 1,
-  demand: 0.5,
-  announcement: 1,
-  burst: 1,
-  parts: 1,
-  segments: 1,
-  dependencies: 1,
-  trails: 1,
-  forecast: 1,
-  handover: 1,
-  published: 1,
-  purge: 1,
-  join: 1,
-};
+const FIRST_TRUST = 1;
 
 /** Totals over a set of proactive replicas. Bytes that are neither used nor evicted still wait for their first use. */
 export interface ReplicationOutcome {
@@ -148,7 +134,7 @@ export class ReplicationAccounts {
       bytes: sum(({ bytes }) => bytes),
       usedBytes: sum(({ usedBytes }) => usedBytes),
       evictedBytes: sum(({ evictedBytes }) => evictedBytes),
-      trust: accounts.length === 0 ? FIRST_TRUST[kind] : sum(({ trust }) => trust) / accounts.length,
+      trust: accounts.length === 0 ? FIRST_TRUST : sum(({ trust }) => trust) / accounts.length,
     };
   }
 
@@ -176,7 +162,7 @@ export class ReplicationAccounts {
   }
 
   trustIn(kind: ReplicationKind, reporter = 0): number {
-    return this.#accounts.get(`${kind} ${reporter}`)?.trust ?? FIRST_TRUST[kind];
+    return this.#accounts.get(`${kind} ${reporter}`)?.trust ?? FIRST_TRUST;
   }
 
   get(resource: number): UnusedReplica | undefined {
@@ -298,7 +284,7 @@ export class ReplicationAccounts {
     const id = `${kind} ${reporter}`;
     const known = this.#accounts.get(id);
     if (known) return known;
-    const account = { kind, reporter, trust: FIRST_TRUST[kind] };
+    const account = { kind, reporter, trust: FIRST_TRUST };
     const opened = { ...account, copies: 0, bytes: 0, usedBytes: 0, evictedBytes: 0 };
     this.#accounts.set(id, opened);
     return opened;

@@ -1,7 +1,5 @@
 /** Maximum time that an unused replica is assumed to stay stored, s. */
 const STAY_MAX_S = 72 * 3_600;
-/** Share of the storage below which it may well have room for everything. */
-const FILLING_SHARE = 1 / 4;
 /** Minimum time over which the filling of an empty store is averaged, s. The first requests of a PoP are all misses. */
 const FILLING_MIN_S = 600;
 /** Weight of the newest eviction in the moving averages. */
@@ -30,13 +28,13 @@ export class Retention {
 
   /** Whether the store has evicted nothing and will not fill within a day, so that a replica displaces no other. */
   get hasRoom(): boolean {
-    return this.stay === 0 && this.stayOfReplica(false, this.#lastRequestAt) >= MAX_WAIT_S;
+    return this.stay === 0 && this.stayOfReplica(this.#lastRequestAt) >= MAX_WAIT_S;
   }
 
   /** Whether the PoP has watched its clients for less time than it would give a replica. */
   get isYoung(): boolean {
     const now = this.#lastRequestAt;
-    return now - (this.#firstRequestAt ?? now) < Math.min(MAX_WAIT_S, this.stayOfReplica(false, now));
+    return now - (this.#firstRequestAt ?? now) < Math.min(MAX_WAIT_S, this.stayOfReplica(now));
   }
 
   /** Records a request. `newBytes` is the size of its resource if that is new here. */
@@ -61,13 +59,12 @@ export class Retention {
   /**
    * Returns how long a proactive replica would stay. Until the first eviction, that is the time in which the requests
    * of clients would fill the storage. If all proactive replicas seemed to stay for days, a single request anywhere
-   * would justify one. That time is too short for a site that fits, so a mostly empty storage does assume days for what
-   * `isRepeated`.
+   * would justify one.
    */
-  stayOfReplica(isRepeated: boolean, now: number): number {
+  stayOfReplica(now: number): number {
     if (this.stay > 0) return Math.min(STAY_MAX_S, this.stay);
     const share = this.#requestedBytes / this.#storage;
-    if (share === 0 || (share < FILLING_SHARE && isRepeated)) return STAY_MAX_S;
+    if (share === 0) return STAY_MAX_S;
     return Math.min(STAY_MAX_S, Math.max(FILLING_MIN_S, now - (this.#firstRequestAt ?? now)) / share);
   }
 

@@ -18,7 +18,6 @@ const CLIENTS = [1, 2, 4];
 const AGES_S = [60, 480, 3_840, 30_720];
 /** Upper bounds of the size classes, bytes. They separate playlists from segments, and thumbnails from posters. */
 const SIZES = [8 << 10, 256 << 10, 8 << 20];
-const REQUESTS_MAX = 255;
 const STREAMED = [KINDS.indexOf('video'), KINDS.indexOf('audio')];
 /** Audience class of a file that was requested only in a sweep. */
 const SWEPT = CLIENTS.length + 1;
@@ -43,7 +42,7 @@ export class Sightings {
   readonly #firstAt: Uint32Array;
   /** `ClientBits` folded into 32 bits, which is enough to count a few client networks. */
   readonly #clients: Uint32Array;
-  readonly #requests: Uint8Array;
+  readonly #isSeen: Uint8Array;
   readonly #audiences: Uint8Array;
   readonly #ages: Uint8Array;
   readonly #kinds: Uint8Array;
@@ -51,7 +50,7 @@ export class Sightings {
   constructor(capacity: number) {
     this.#firstAt = new Uint32Array(capacity);
     this.#clients = new Uint32Array(capacity);
-    this.#requests = new Uint8Array(capacity);
+    this.#isSeen = new Uint8Array(capacity);
     this.#audiences = new Uint8Array(capacity);
     this.#ages = new Uint8Array(capacity);
     this.#kinds = new Uint8Array(capacity);
@@ -62,11 +61,11 @@ export class Sightings {
     const byClients = Map.groupBy(sightings, ({ clients: [low, high] }) => (low | high) >>> 0);
     for (const [bits, files] of byClients) {
       for (const { resource, requests, kind } of files) {
-        if (this.requestsOf(resource) === 0) this.#firstAt[resource] = now;
+        if (!this.has(resource)) this.#firstAt[resource] = now;
         const clients = ((this.#clients[resource] ?? 0) | bits) >>> 0;
         const audience = classOf(countBits(clients), CLIENTS);
         this.#clients[resource] = clients;
-        this.#requests[resource] = Math.min(REQUESTS_MAX, this.requestsOf(resource) + requests);
+        if (requests > 0) this.#isSeen[resource] = 1;
         this.#audiences[resource] =
           audience === 0 && isSweep(files.length, sightings.length) ? SWEPT : audience;
         this.#ages[resource] = classOf(now - (this.#firstAt[resource] ?? 0), AGES_S);
@@ -75,9 +74,9 @@ export class Sightings {
     }
   }
 
-  /** Returns the requests in all summaries, up to 255. */
-  requestsOf(resource: number): number {
-    return this.#requests[resource] ?? 0;
+  /** Whether any summary has had a request for the resource. */
+  has(resource: number): boolean {
+    return this.#isSeen[resource] === 1;
   }
 
   /** Whether further requests are unlikely: the file was part of a sweep, or looks like a live stream segment. */
@@ -98,6 +97,6 @@ export class Sightings {
 
   forget(resource: number): void {
     this.#clients[resource] = 0;
-    this.#requests[resource] = 0;
+    this.#isSeen[resource] = 0;
   }
 }

@@ -47,7 +47,7 @@ export class Trends {
     const isRepeated = now - (this.#visitedAt.get(resource) ?? Number.NEGATIVE_INFINITY) < RISING_S;
     this.#visitedAt.set(resource, now);
     const hasCrowd = (one: number) => this.#open(one, now).some(({ requests }) => requests > 0);
-    if (!isRepeated && !hasCrowd(resource) && !before.some(hasCrowd)) return;
+    if (!isRepeated && !before.some(hasCrowd)) return;
     if (this.#risen.length < RISEN_MAX && this.add(resource, HERE, now)) this.#risen.push(resource);
   }
 

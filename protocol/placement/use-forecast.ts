@@ -125,8 +125,8 @@ export class UseForecast {
     return (this.#requestsBySpan(prediction)[prediction.span] ?? 0) / lengthOf(prediction.span);
   }
 
-  /** Returns the chance of a request within `withinS`, and before the rate falls below `leastRate`. */
-  chance(resource: number, withinS: number, leastRate: number): number {
+  /** Returns the chance of a request within `withinS`. */
+  chance(resource: number, withinS: number): number {
     const prediction = this.#predictions.get(resource)?.at(-1);
     if (!prediction) return 0;
     const requests = this.#requestsBySpan(prediction);
@@ -135,7 +135,7 @@ export class UseForecast {
     for (let { span } = prediction; span < SPANS; span += 1) {
       const rate = (requests[span] ?? 0) / lengthOf(span);
       const seconds = Math.min(age + withinS, startOf(span + 1)) - Math.max(age, startOf(span));
-      if (rate < leastRate || seconds <= 0) break;
+      if (seconds <= 0) break;
       expected += rate * seconds;
     }
     return 1 - Math.exp(-expected);
@@ -149,21 +149,17 @@ export class UseForecast {
 
   /**
    * Returns the requests that a file expects in each span. Where a class has little evidence, it follows the next wider
-   * one, scaled by how the two have compared at younger ages. The result is valid until the next call.
+   * one. The result is valid until the next call.
    */
   #requestsBySpan({ tallies }: Prediction): Float64Array {
     const requests = this.#requests;
     for (const [depth, tally] of tallies.entries()) {
       tally.advance(this.#now);
-      let [actual, expected] = [1, 1];
       for (let span = 0; span < SPANS; span += 1) {
         const [requested, watched] = [tally.requested[span] ?? 0, tally.watched[span] ?? 0];
         const wider = requests[span] ?? 0;
-        const assumed =
-          depth > 0 ? (wider * actual) / expected : tally.reaches(span) ? (requests[span - 1] ?? 0) : 0;
+        const assumed = depth > 0 ? wider : tally.reaches(span) ? (requests[span - 1] ?? 0) : 0;
         requests[span] = (requested + PRIOR_PREDICTIONS * assumed) / (watched + PRIOR_PREDICTIONS);
-        actual += requested;
-        expected += wider * watched;
       }
     }
     return requests;

@@ -66,10 +66,6 @@ export const REPLICA_SHARE_MAX = 1 / 5;
 const BURST_REQUESTS_MAX = 100;
 /** How long before and after its start an announcement causes replication, s. */
 export const ANNOUNCED_S = 600;
-/** Requests from which the rate of a file is a first guess for its class. */
-const REPEATED_REQUESTS = 3;
-/** Requests from which a file's own rate predicts better than its class, unless that class is rarely used here. */
-const TELLING_REQUESTS = 8;
 /** Weight of a class that promises more than the rate of its file. One that promises less decides alone. */
 const HOPEFUL_CLASS_WEIGHT = 0.25;
 /** A new PoP risks up to `unused` replicas for files with `requests` requests within minutes, whatever their class. */
@@ -90,8 +86,8 @@ const PURGED_S = 1_800;
  * its files. Those claims fail, and must not cost the credit of the ones that foresee the next peak.
  */
 const SILENCES_S = [QUIET_S, 4 * QUIET_S, 16 * QUIET_S];
-/** Requests within the horizon from which a forecast opens a claim, and from which that claim is in the sure class. */
-const CLAIMED_REQUESTS = { least: 0.25, sure: 3 };
+/** Requests within the horizon from which a forecast opens a claim. */
+const CLAIMED_REQUESTS_MIN = 0.25;
 
 /** Time until which an unused replica is not evicted, s. */
 const protectionOf = (kind: ReplicationKind, now: number): number =>
@@ -605,11 +601,11 @@ export class Utility {
     // What only other PoPs have been asked for is left to the classes of `Sightings`, which know sweeps and live streams.
     const counts = this.#requests[resource] === 0 ? cluster.counts : this.counts;
     const silence = counts.silence(resource, now);
-    if (silence < Math.min(QUIET_S, this.#horizonS) || requests < CLAIMED_REQUESTS.least) return false;
-    const isUnseen = cluster.sightings.requestsOf(resource) === 0;
+    if (silence < Math.min(QUIET_S, this.#horizonS) || requests < CLAIMED_REQUESTS_MIN) return false;
+    const isUnseen = !cluster.sightings.has(resource);
     const site = surroundings.siteOf?.(resource) ?? 0;
     const since = SILENCES_S.filter((limit) => silence >= limit).length;
-    const group = 16 * site + 8 * Number(isUnseen) + 2 * since + Number(requests >= CLAIMED_REQUESTS.sure);
+    const group = 8 * site + 4 * Number(isUnseen) + since;
     return this.forecastCredit.claim(resource, group, requests, this.#horizonS, now);
   }
 
@@ -627,8 +623,7 @@ export class Utility {
   }
 
   #countedOrder(resource: number, now: number): ReplicationOrder {
-    this.#options.cluster.counts.read(resource, now, this.#clusterCounts);
-    const stay = this.retention.stayOfReplica((this.#clusterCounts[SPEEDS - 1] ?? 0) > 1, now);
+    const stay = this.retention.stayOfReplica(now);
     // In a store with room, an unused replica has not failed yet, and has cost only its transfer.
     const trust = this.retention.hasRoom ? 1 : this.copies.trustIn('demand');
     const byRate = 1 - Math.exp(-trust * this.#counted(resource, now) * stay);
@@ -640,27 +635,16 @@ export class Utility {
   /** Returns the chance of use that follows from what became of similar files. */
   #chanceByClass(resource: number, byRate: number, stay: number, now: number): number {
     const { sightings, counts } = this.#options.cluster;
-    const requests = sightings.requestsOf(resource);
     // A forecast from signals or from an earlier run needs no summary.
-    if (requests === 0) return byRate;
-    const size = this.#options.surroundings.sizeOf(resource);
-    const isFleeting = sightings.isFleeting(resource, size);
-    const guess = requests < REPEATED_REQUESTS || isFleeting ? 0 : byRate;
-    // A replica lasts while the rate of its class, or its own, ranks it above what is being evicted.
-    const leastRate = (this.retention.lastingUtility(now) * (size + METADATA_BYTES)) / this.savedMs(resource);
-    const isLasting = this.#counted(resource, now) >= leastRate;
-    const chance = this.uses.chance(
-      resource,
-      this.retention.hasRoom ? Number.POSITIVE_INFINITY : stay,
-      isLasting ? 0 : leastRate,
-    );
-    if (requests >= TELLING_REQUESTS && !isFleeting && chance >= PEER_CHANCE_MIN) return byRate;
+    if (!sightings.has(resource)) return byRate;
     if (!this.#wouldLast(resource, now)) return 0;
+    const chance = this.uses.chance(resource, this.retention.hasRoom ? Number.POSITIVE_INFINITY : stay);
+    if (sightings.isFleeting(resource, this.#options.surroundings.sizeOf(resource))) return chance;
     counts.read(resource, now, this.#clusterCounts);
     const isFirst =
       (this.#clusterCounts[0] ?? 0) >= FIRST_REPLICAS.requests &&
       this.copies.unusedReplicas('demand') < FIRST_REPLICAS.unused;
-    return isFirst ? Math.max(guess, chance) : chance;
+    return isFirst ? Math.max(byRate, chance) : chance;
   }
 
   #classesOf(resource: number): number[] {

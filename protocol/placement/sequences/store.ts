@@ -70,7 +70,7 @@ export class SequenceStore<File, Peer> {
   }
 
   /**
-   * Returns the sequence that goes on after the last of `recent`, and shares most of them; of equal ones, the longest.
+   * Returns the sequence that goes on after the last of `recent`, and shares most of them; of equal ones, the newest.
    */
   match(
     recent: readonly File[],
@@ -83,7 +83,7 @@ export class SequenceStore<File, Peer> {
       if (left === 0 || !counts(sequence)) continue;
       const near = sequence.files.slice(Math.max(0, index - BEFORE), index + 1 + AFTER);
       const shared = recent.filter((file) => near.includes(file)).length;
-      const isBetter = best ? (shared - best.shared || left - best.left) > 0 : shared >= SHARED_MIN;
+      const isBetter = best ? shared > best.shared : shared >= SHARED_MIN;
       if (isBetter) best = { sequence, index, shared, left };
     }
     return best;

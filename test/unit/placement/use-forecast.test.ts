@@ -19,33 +19,23 @@ describe('UseForecast', () => {
   it('does not count young predictions as failed', () => {
     const uses = afterOneEpoch(5);
     uses.open(100, NEWS, START + 30);
-    const chance = uses.chance(100, 86_400, 0);
+    const chance = uses.chance(100, 86_400);
     for (const resource of range(101, 1_000)) uses.open(resource, NEWS, START + 30);
     expect(chance).toBeGreaterThan(0.2);
-    expect(uses.chance(100, 86_400, 0)).toBe(chance);
+    expect(uses.chance(100, 86_400)).toBe(chance);
   });
 
   it('stops believing in a class whose files stay unwanted', () => {
     const uses = afterOneEpoch(5);
     for (const resource of range(100, 1_000)) uses.open(resource, NEWS, START + 30);
     uses.open(5_000, NEWS, START + 90);
-    expect(uses.chance(5_000, 86_400, 0)).toBeLessThan(0.02);
+    expect(uses.chance(5_000, 86_400)).toBeLessThan(0.02);
   });
 
   it('expects nothing of another class, or of a file that was requested', () => {
     const uses = afterOneEpoch(5);
     uses.open(100, OTHER, START + 30);
-    expect([uses.chance(100, 86_400, 0), uses.rate(100), uses.rate(0)]).toEqual([0, 0, 0]);
-  });
-
-  it('counts only the ages at which a replica would last', () => {
-    const uses = afterOneEpoch(5);
-    uses.open(100, NEWS, START + 30);
-    const chances = [0, uses.rate(100) / 2, 2 * uses.rate(100)].map((least) =>
-      uses.chance(100, 86_400, least),
-    );
-    expect(chances[1]).toBeLessThan(chances[0]!);
-    expect(chances[2]).toBe(0);
+    expect([uses.chance(100, 86_400), uses.rate(100), uses.rate(0)]).toEqual([0, 0, 0]);
   });
 
   it.each([1, 2, 3])('finds the rate and the chance of random requests: seed %i', (seed) => {
@@ -60,7 +50,7 @@ describe('UseForecast', () => {
     for (const { at, play } of events.sort((a, b) => a.at - b.at)) if (at < START + 5_000) play(at);
     uses.open(9_999, NEWS, START + 5_000);
     expect(uses.rate(9_999) / rate).toBeCloseTo(1, 0);
-    expect(uses.chance(9_999, 600, 0)).toBeCloseTo(1 - 1 / Math.E, 1);
+    expect(uses.chance(9_999, 600)).toBeCloseTo(1 - 1 / Math.E, 1);
   });
 
   it('keeps learning after the clock has been set back by years', () => {

@@ -277,7 +277,7 @@ describe('Utility', () => {
     const { utility } = createUtility();
     expect(utility.explainReplication(5, 600)).toMatchObject({
       kind: 'demand',
-      trust: 0.5,
+      trust: 1,
       refusal: 'unlikely',
     });
   });
@@ -322,8 +322,8 @@ describe('CopyAccounts', () => {
       }
       return copies.trustIn('demand');
     };
-    expect(trustAfter(() => false)).toBeLessThan(0.02);
-    expect(trustAfter((resource) => resource % 5 < 3)).toBeCloseTo(0.5, 1);
+    expect(trustAfter(() => false)).toBeLessThan(0.03);
+    expect(trustAfter((resource) => resource % 5 < 3)).toBeCloseTo(1, 1);
   });
 
   const order = { kind: 'demand', reporter: 0, chance: 0.5 } as const;
@@ -331,9 +331,9 @@ describe('CopyAccounts', () => {
   it('judges a replica for demand when it is used or evicted, and not while it waits', () => {
     const copies = new ReplicationAccounts();
     for (let resource = 0; resource < 500; resource += 1) copies.add(resource, order, 100, 0);
-    expect(copies.trustIn('demand')).toBe(0.5);
+    expect(copies.trustIn('demand')).toBe(1);
     copies.evicted(0);
-    expect(copies.trustIn('demand')).toBeLessThan(0.5);
+    expect(copies.trustIn('demand')).toBeLessThan(1);
   });
 
   it('lowers trust when most replicas stay unused, and raises it when most are used', () => {
