@@ -75,7 +75,32 @@ const sweepAmongReaders: FleetingLoad = (seed, scale = 1) => {
   return [...readers(seededRandom(seed), 0.15, seconds), ...swept];
 };
 
-export const FLEETING_LOADS = { live, crawlers, sweep, 'sweep-among-readers': sweepAmongReaders } as const;
+/** Three days of a newspaper. Each image is on the front page for some hours, and a reader loads several, or one of the archive. */
+const newspaper: FleetingLoad = (seed, scale = 1) => {
+  const random = seededRandom(seed);
+  const seconds = 3 * 86_400 * scale;
+  const images = arrivals(random, 1 / 600, seconds).map((from, image) => ({
+    path: `/news/${image}.jpg`,
+    from,
+    until: from + 8 * 3_600_000 * random.float(),
+    appeal: 0.4 * random.float() ** 2,
+  }));
+  return arrivals(random, 0.02, seconds).flatMap((ms, reader) => {
+    const paths = images
+      .filter(({ from, until, appeal }) => from <= ms && ms < until && random.float() < appeal)
+      .map(({ path }) => path);
+    if (random.float() < 0.5) paths.push(`/archive/${zipfRank(random, 600, 0.9)}.jpg`);
+    return paths.map((path) => request(ms, `reader-${reader}`, path, sizeOf(path, 55_000, 0.9)));
+  });
+};
+
+export const FLEETING_LOADS = {
+  live,
+  crawlers,
+  sweep,
+  'sweep-among-readers': sweepAmongReaders,
+  newspaper,
+} as const;
 
 /** Spreads the clients evenly over the PoPs. */
 export function spread(requests: readonly LoggedRequest[], pops: number): Trace {
