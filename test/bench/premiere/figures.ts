@@ -39,6 +39,8 @@ export interface Run extends Pick<Task, 'seed' | 'pops'> {
   readonly fetches: readonly Fetch[];
   /** Late segments by viewer. */
   readonly late: readonly number[];
+  /** The operator's commands that failed, each with its error. */
+  readonly failedCommands: readonly string[];
   /** For each phase that was played. */
   readonly costs: readonly Cost[];
   /** Files in the emptiest store at the end. */

@@ -60,7 +60,7 @@ function groupOf(word: string): Contender[] {
   return group;
 }
 
-/** Sets the exit code to 1 if Presage has given a wrong response. */
+/** Sets the exit code to 1 if Presage has given a wrong response, or a command has failed. */
 export async function run({ json, cases, flags }: BenchOptions): Promise<BenchResult> {
   const groups = (cases.length > 0 ? cases : Object.keys(CONTENDERS)).map(groupOf);
   if (new Set(groups.flat()).size < groups.flat().length) throw new Error('name each contender only once');
@@ -94,6 +94,12 @@ export async function run({ json, cases, flags }: BenchOptions): Promise<BenchRe
   if (!json) process.stdout.write(`${pops.length} PoPs, seeds ${seeds}\n${tablesOf(runs, played)}`);
   if (rows.some(({ contender, wrong }) => wrong > 0 && CONTENDERS[contender].server === 'presage'))
     process.exitCode = 1;
+  for (const [contender, all] of runs)
+    for (const { seed, failedCommands } of all)
+      for (const [failure, { length }] of Map.groupBy(failedCommands, String)) {
+        say(`${contender}, seed ${seed}: ${length} × ${failure}`);
+        process.exitCode = 1;
+      }
   const waitsOf = (name: Contender) =>
     (runs.get(name) ?? []).map((one) => Math.round(figuresOf(one, played.slice(1)).meanMs));
   const [ours, peer] = [mean(waitsOf('presage')), mean(waitsOf('nginx'))];

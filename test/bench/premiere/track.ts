@@ -22,10 +22,17 @@ const SCRATCH = '/dev/shm';
 /** Time before the live event at which it is announced, ms. */
 const NOTICE_MS = 90_000;
 
+/** A command can time out on a starved machine, which must not lose the whole run. */
+const failedCommands: string[] = [];
+const noteFailure =
+  (command: string) =>
+  (error: Error): void =>
+    void failedCommands.push(`${command}: ${error.message}`);
+
 async function operate(scene: Scene, cdn: Cdn, network: Network, endMs: number): Promise<void> {
   if (endMs <= startOf('live')) return;
   await reach(scene, startOf('live') - NOTICE_MS);
-  await cdn.announce(Date.now() + NOTICE_MS);
+  await cdn.announce(Date.now() + NOTICE_MS).catch(noteFailure('announce'));
   if (endMs <= startOf('outage')) return;
   // The costs of the phase before are read first.
   await reach(scene, startOf('outage') + 500);
@@ -35,7 +42,7 @@ async function operate(scene: Scene, cdn: Cdn, network: Network, endMs: number):
   await reach(scene, startOf('rule'));
   // The command would inherit the priority.
   setPriority(0);
-  const changing = cdn.changeRule();
+  const changing = cdn.changeRule().catch(noteFailure('rule'));
   setPriority(-15);
   await changing;
   scene.ruleAt = scene.now();
@@ -90,7 +97,7 @@ await serveIsolated(async ({ contender, seed, pops, delayMs, until, site, out }:
     .map(async ({ at, path }) => {
       await reach(scene, at);
       origin.change(path);
-      await cdn.purge(path);
+      await cdn.purge(path).catch(noteFailure('purge'));
     });
   const [late, costs] = await Promise.all([
     playAudience(scene, seed, pops, endMs),
@@ -112,6 +119,7 @@ await serveIsolated(async ({ contender, seed, pops, delayMs, until, site, out }:
     pages: scene.pages,
     fetches: origin.fetches,
     late,
+    failedCommands,
     costs,
     stored: Math.min(...(await Promise.all(living.map(cdn.stored)))),
   };
