@@ -25,6 +25,7 @@ export class Loads {
   readonly counts = { done: 0, failed: 0 };
   readonly #contender: Contender;
   readonly #browsers: Browsers;
+  #crowd: Browsers | undefined;
   #serial = 1e6;
 
   constructor(contender: Contender) {
@@ -63,6 +64,7 @@ export class Loads {
   /** Opens the connections of a flood. Its function offers three times `bestRate` in misses, and a purge each second. */
   async prepareFlood(bestRate: number, seconds: number): Promise<() => Promise<object>> {
     const crowd = new Browsers(this.#contender.url, { ...FLOOD, first: 16 });
+    this.#crowd = crowd;
     await crowd.connect(pathOf(POPULAR.size, 0));
     return async () => {
       const waits = new Map<number | undefined, number[]>();
@@ -99,14 +101,13 @@ export class Loads {
       };
       waits.clear();
       await paced(100, 2, miss);
-      await crowd.close();
       const later = waits.get(200) ?? [];
       return { ...row, laterServed: later.length / 200, laterP99: rounded(quantile(later, 0.99), 0) };
     };
   }
 
-  close(): Promise<void> {
-    return this.#browsers.close();
+  async close(): Promise<void> {
+    await Promise.all([this.#browsers.close(), this.#crowd?.close()]);
   }
 
   #watch(): Promise<Status> | undefined {
