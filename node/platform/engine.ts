@@ -1,4 +1,5 @@
 // These flags apply to all threads. Modules that are loaded after a change miss Node's cache of compiled code.
+import { availableParallelism } from 'node:os';
 import { constants, type PerformanceEntry, PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import { HeapPace } from './heap-pace.ts';
@@ -17,6 +18,8 @@ export function tuneCompilers(): void {
  */
 export function tuneHeaps(totalBytes: number): () => void {
   const pace = new HeapPace(totalBytes);
+  // A collection waits for its helpers, which get no core beside a busy main thread and a busy HTTP thread.
+  const hasSpareCores = availableParallelism() > 2;
   const flags = new Map<string, number | boolean>();
   const set = (flag: string, value: number | boolean) => {
     const text = typeof value === 'number' ? `--${flag}=${value}` : `--${value ? '' : 'no-'}${flag}`;
@@ -30,7 +33,7 @@ export function tuneHeaps(totalBytes: number): () => void {
     );
     const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
     set('heap-growing-percent', percent);
-    set('parallel-scavenge', isParallel);
+    set('parallel-scavenge', isParallel && hasSpareCores);
     set('concurrent-array-buffer-sweeping', isParallel);
     // V8 reads the maximum size only at its start, but the growth factor in each collection.
     set('semi-space-growth-factor', (young?.space_size ?? 0) < youngBytes ? 2 : 1);

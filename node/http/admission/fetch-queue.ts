@@ -49,9 +49,13 @@ export class FetchQueue {
     });
   }
 
-  /** Returns false and counts a refusal if there is no place for a network with `inFlight` requests. */
-  admit(inFlight: number): boolean {
-    const standing = Atomics.load(this.standing, 0);
+  /**
+   * Returns false and counts a refusal if there is no place for a network with `inFlight` requests. `relayed` requests are
+   * still on their way from an HTTP thread. Without them, that would fill each free place many times.
+   */
+  admit(inFlight: number, relayed = 0): boolean {
+    const queued = Atomics.load(this.standing, 0);
+    const standing = queued > 0 ? queued + relayed : 0;
     // Requests that do not wait here, such as long downloads, count only as far as they could be the waiting ones.
     const isFull = Math.min(inFlight, standing) >= PLACES - standing;
     if (isFull) this.#limit.reject();

@@ -200,8 +200,8 @@ export class Quotas {
   }
 
   /** See `FetchQueue.admit`. */
-  admitFetch({ prefixHash: network }: Client): boolean {
-    return this.fetches.admit(this.#inFlightOf(network));
+  admitFetch({ prefixHash: network }: Client, relayed?: number): boolean {
+    return this.fetches.admit(this.#inFlightOf(network), relayed);
   }
 
   /** Calls `send` for a failed request. Delays rejections, so that immediate retries cannot fill the event loop. */

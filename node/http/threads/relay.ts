@@ -80,6 +80,11 @@ export class Relay {
     });
   }
 
+  /** See `Link.backlog`. */
+  get backlog(): number {
+    return this.#link.backlog;
+  }
+
   forward(message: HttpRequest, response: HttpResponse, begun?: BegunFile): void {
     if (response.destroyed || message.socket.destroyed) return;
     const verdict = message.received as AdmissionVerdict | undefined;

@@ -62,7 +62,11 @@ export function handleInThread(parts: ThreadParts, channel: ClientChannel): void
   const admitted = verdict?.kind === 'admitted' && !response.destroyed ? verdict : undefined;
   const serve = admitted && choose(parts, admitted, channel);
   if (serve && !admitted.request.rate?.take()) void exchanges.run(admitted, channel, serve, forward);
-  else if (admitted && needsFetch(parts, admitted) && !exchanges.quotas.admitFetch(admitted.client))
+  else if (
+    admitted &&
+    needsFetch(parts, admitted) &&
+    !exchanges.quotas.admitFetch(admitted.client, relay.backlog)
+  )
     refuseMiss(parts, admitted, channel);
   else forward();
 }

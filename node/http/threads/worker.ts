@@ -11,6 +11,7 @@ import { systemClock as clock, demandClock } from '../../platform/clock.ts';
 import { collectGarbage } from '../../platform/garbage.ts';
 import { clientCountries } from '../../platform/geoip.ts';
 import { preparePageCache } from '../../platform/page-cache.ts';
+import { raisePriority } from '../../platform/priority.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
 import { type StorePlace, StoreView } from '../../storage/store-view.ts';
 import { Admission } from '../admission/admission.ts';
@@ -321,4 +322,7 @@ function hitContext(
   };
 }
 
-if (parentPort) Comlink.expose(new HttpWorker(workerData), nodeEndpoint(parentPort));
+if (parentPort) {
+  Comlink.expose(new HttpWorker(workerData), nodeEndpoint(parentPort));
+  raisePriority();
+}

@@ -54,6 +54,13 @@ describe('FetchQueue', () => {
     expect([queue.admit(200), queue.admit(1)]).toEqual([false, true]);
   });
 
+  it('keeps the free places of a standing queue for requests that are on their way', async () => {
+    expect(queue.admit(1, 5_000)).toBe(true);
+    await flood(200);
+    await clock.advance(5 * TURN_MS);
+    expect([queue.admit(1, 10), queue.admit(1, 200)]).toEqual([true, false]);
+  });
+
   it('takes a burst again once the flood has ended', async () => {
     await flood(200);
     await clock.advance(3_000);
