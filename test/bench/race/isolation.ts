@@ -80,3 +80,10 @@ export async function serveIsolated<Task, Result>(work: (task: Task) => Promise<
   const [task] = await once(process, 'message');
   process.send(await work(task), () => process.exit(0));
 }
+
+/** Arguments of `setpriv`. As root, the HTTP threads of a PoP would go before the rivals that share their cores. */
+export const NODE_WITHOUT_PRIORITY: readonly string[] = [
+  '--bounding-set=-sys_nice',
+  '--inh-caps=-sys_nice',
+  process.execPath,
+];

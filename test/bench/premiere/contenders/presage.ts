@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import type { Result } from '../../../../node/admin/rpc/methods/methods.ts';
 import { awaitReady, type Daemon, http, PRESAGE, until } from '../../../e2e/daemon.ts';
 import { isMeshed, mapOf, outputOf } from '../../race/contenders/presage.ts';
+import { NODE_WITHOUT_PRIORITY } from '../../race/isolation.ts';
 import { addressOf } from '../../race/network/ports.ts';
 import { ORIGIN, shrunk } from '../../race/worlds.ts';
 import { oldLog } from '../audience.ts';
@@ -41,7 +42,10 @@ const dataOf = (pop: number): string => WORLD.pops[pop]!;
 
 const launch = ({ network, directory }: Stage, site: number, words: readonly string[]) =>
   network.at(site, () =>
-    spawn(process.execPath, [PRESAGE, ...words], { cwd: directory, stdio: ['ignore', 'pipe', 'pipe'] }),
+    spawn('setpriv', [...NODE_WITHOUT_PRIORITY, PRESAGE, ...words], {
+      cwd: directory,
+      stdio: ['ignore', 'pipe', 'pipe'],
+    }),
   );
 
 function start(stage: Stage, pop: number, flags: readonly string[]): Promise<Daemon> {

@@ -3,7 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { awaitReady, type Daemon, until } from '../../../e2e/daemon.ts';
 import { isMeshed, outputOf } from '../contenders/presage.ts';
-import { SCRATCH } from '../isolation.ts';
+import { NODE_WITHOUT_PRIORITY, SCRATCH } from '../isolation.ts';
 import { type Network, sysctl } from '../network/network.ts';
 import { addressOf, portOf, type Service } from '../network/ports.ts';
 import { ORIGIN } from '../worlds.ts';
@@ -67,7 +67,7 @@ async function startPresage(network: Network, lane: number, { name, program }: E
   mkdirSync(cwd);
   const launch = (site: number, ...words: string[]) =>
     network.at(site, () =>
-      spawn(process.execPath, [program, ...words, `--data-dir=${cwd}/${site}`], {
+      spawn('setpriv', [...NODE_WITHOUT_PRIORITY, program, ...words, `--data-dir=${cwd}/${site}`], {
         cwd,
         stdio: ['ignore', 'pipe', 'pipe'],
       }),

@@ -5,6 +5,7 @@ import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { createCharter, createFounders, createOperator, createPop } from '../../../../node/cluster/issue.ts';
 import { awaitReady, type Daemon, http, PRESAGE, until } from '../../../e2e/daemon.ts';
+import { NODE_WITHOUT_PRIORITY } from '../isolation.ts';
 import { clientNetwork, HOST } from '../loads/load.ts';
 import { addressOf, gatewayOf, portOf, type Service } from '../network/ports.ts';
 import type { Plan } from '../plan.ts';
@@ -90,7 +91,9 @@ export async function startPresage({ plan, network, directory }: Stage): Promise
     };
     const words = Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`);
     const child = network.at(pop, () =>
-      spawn(process.execPath, [PRESAGE, 'start', ...words], { stdio: ['ignore', 'pipe', 'pipe'] }),
+      spawn('setpriv', [...NODE_WITHOUT_PRIORITY, PRESAGE, 'start', ...words], {
+        stdio: ['ignore', 'pipe', 'pipe'],
+      }),
     );
     return awaitReady(child, flags['data-dir']);
   });
