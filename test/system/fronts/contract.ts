@@ -6,7 +6,7 @@ import type { FrontKind } from '../../../protocol/purge/invalidation/fronts.ts';
 import { until } from '../../e2e/daemon.ts';
 import { IS_LONG } from '../../support/programs.ts';
 import { isInstalled, PROGRAMS } from './programs.ts';
-import { HOST, type Options, REGIONS, type Rig, startRig } from './rig.ts';
+import { HOST, type Options, REGIONS, type Rig, SPEED, startRig } from './rig.ts';
 
 const SIZES = IS_LONG
   ? { rounds: 20, leaseRounds: 2, quietMs: 30_000, burst: 10_000, largeBytes: 48 << 20 }
@@ -120,7 +120,10 @@ function testCounting(kind: FrontKind): void {
       { headers: { range: 'bytes=0-9' } },
       { headers: { 'x-forwarded-for': '127.12.0.9' } },
     ];
-    const sent = [0.5, 0.3, 0.2].map((share) => share * SIZES.burst);
+    const planned = [0.5, 0.3, 0.2].map((share) => share * SIZES.burst);
+    const sent = REGIONS.map(() => 0);
+    // `recent` covers an hour of demand time, so a slow machine must end the burst early.
+    const endAt = Date.now() + (30 * 60_000) / SPEED;
     const total = async () => {
       const series = ['http_requests_total', 'front_log_lines_total{outcome="counted"'];
       const counts = await Promise.all(rig.fronts.flatMap((front) => series.map(front.metric)));
@@ -130,8 +133,10 @@ function testCounting(kind: FrontKind): void {
     const clients = REGIONS.flatMap((region) =>
       rig.fronts.flatMap((front) =>
         kinds.map(async (options) => {
-          for (let count = 0; count < sent[region]! / 10; count++)
+          for (let count = 0; count < planned[region]! / 10 && Date.now() < endAt; count++) {
             await front.get(page, { ...options, region });
+            sent[region]! += 1;
+          }
         }),
       ),
     );
@@ -148,7 +153,7 @@ function testCounting(kind: FrontKind): void {
     const isNear = (wanted: number) =>
       expect.toSatisfy((count) => Math.abs(count - wanted) <= Math.max(20, wanted / 100), `${wanted}`);
     await expect.poll(counted, { interval: 500, timeout: 40_000 }).toEqual(sent.map(isNear));
-    await expect.poll(total, { interval: 500 }).toBe(before + SIZES.burst);
+    await expect.poll(total, { interval: 500 }).toBe(sent.reduce((a, b) => a + b, before));
   });
 }
 
