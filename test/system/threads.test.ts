@@ -1,7 +1,9 @@
+import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync, rmSync } from 'node:fs';
+import { readdirSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { getPriority } from 'node:os';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import type { Client } from 'undici';
@@ -57,6 +59,21 @@ describe.skipIf(process.platform !== 'linux')('A daemon with two HTTP threads', 
         expect(readFileSync(join(dataDir, 'access.log'), 'utf8').split(PATH)).toHaveLength(requests + 1);
     },
   );
+
+  const mayRaise = Number(spawnSync('nice', ['-n', '-5', 'nice']).stdout) === getPriority() - 5;
+  it.runIf(mayRaise)('gives only them a higher priority', async () => {
+    const daemon = await startDaemon(join(directory, 'priority'), [
+      '--origin',
+      'http://127.0.0.1:9',
+      '--http-threads',
+      '2',
+    ]);
+    onTestFinished(async () => void (await daemon.stop()));
+    const steps = readdirSync(`/proc/${daemon.process.pid}/task`).map(
+      (id) => getPriority(Number(id)) - getPriority(),
+    );
+    expect(steps.filter((step) => step < 0)).toEqual([-5, -5]);
+  });
 
   it('lets them read responses that have left the memory, until these are purged or changed', async () => {
     const origin = await startOrigin();
