@@ -247,9 +247,12 @@ describe('TransferServer', () => {
       socket.on('error', () => undefined).write(get(`/${manifest.hash}`, own()).repeat(20));
       return socket.pause();
     });
-    for (let count = 0; count < 2_000; count += 1)
-      sockets.push(connectTcp(port, '127.0.0.1').on('error', () => undefined));
-    await until('the oldest are closed', () => refusals('PEER_BUSY') > 1_000);
+    // The kernel drops what exceeds the backlog of a busy listener, so the flood goes on until enough has arrived.
+    await until('the oldest are closed', () => {
+      for (let count = 0; count < 10; count += 1)
+        sockets.push(connectTcp(port, '127.0.0.1').on('error', () => undefined));
+      return refusals('PEER_BUSY') > 1_000;
+    });
     await client.blobs.delete(manifest.hash);
     await fetchAll(client, server, manifest);
     for (const socket of sockets) socket.destroy();
