@@ -165,7 +165,7 @@ export class Puller {
     const senders = new Set(near.filter((pop) => !this.watchdog.skips(pop, 'transfers')));
     const accept = this.#deps.offers.begin(request.key16);
     for (const holder of near) {
-      // Each further offer could bring a whole slice that nobody reads.
+      // An offer can contain a whole slice, which a cancelled pull would discard.
       if (request.signal?.aborted) return undefined;
       const received = await this.#offer(request, holder);
       const offered = received && accept(holder, received);

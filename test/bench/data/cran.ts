@@ -27,7 +27,7 @@ function rowsOf(day: Buffer): Row[] {
       line.split(',');
     if (!(Number(size) >= BYTES_MIN && isSampled(name, 1))) return [];
     const at = new Date(`${date}T${time}Z`);
-    // The log numbers its clients anew each day.
+    // The client ids of the log are valid for only one day.
     const host = hash('sha256', `${at.getUTCDate()} ${id}`).slice(0, 10);
     const hasCountry = /^[A-Z]{2}$/.test(country) && country !== 'NA';
     return {
