@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { chmodSync, cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { scratch } from '../../e2e/daemon.ts';
+import { PROGRAM, scratch } from '../../e2e/daemon.ts';
 import { freePort } from '../../support/ports.ts';
 import { STEP_LINES, scriptOf } from './page.ts';
 
@@ -65,6 +65,7 @@ async function run(script: string): Promise<{ code: number | null; output: strin
       // The pages start several PoPs on this machine, and each would take threads for all its cores.
       PRESAGE_HTTP_THREADS: '1',
       HOME: directory,
+      TMPDIR: directory,
       PATH: `${directory}/bin:${process.env.PATH}`,
       NODE_COMPILE_CACHE: join(directory, 'cache'),
       npm_config_offline: 'true',
@@ -100,4 +101,24 @@ it(`runs all commands in ${PAGES.join(', ')} as written`, async () => {
   const scripts = [DEFAULT_PORTS, ...PAGES.map((page) => scriptOf(readFileSync(join(root, page), 'utf8')))];
   const { code, output } = await run(await withFreePorts(scripts.join('\n')));
   expect(code, output).toBe(0);
+});
+
+/** The parts of the tutorial's output that depend on the time or the machine, such as rows and widths of tables. */
+const VARYING = /^\d{4}-\d\d-\d\d .*|(?<=\S) {2,}|ttl=\d+|\(chance .*|clients waited about .*/gm;
+
+it('makes the first request a hit in docs/start/prediction.md', async () => {
+  const page = readFileSync(join(root, 'docs/start/prediction.md'), 'utf8');
+  const script = [
+    DEFAULT_PORTS,
+    `presage() { node '${resolve(root, PROGRAM)}' "$@"; }`,
+    scriptOf(page.replace(VARYING, '…')),
+    // A step is repeated until its output matches, so only the counts prove that the hit was the first request.
+    'presage gain --json > ~/gain.json',
+    'cp origin.log ~',
+  ];
+  const { code, output } = await run(await withFreePorts(script.join('\n')));
+  expect(code, output).toBe(0);
+  const saved = (name: string) => readFileSync(join(directory, name), 'utf8');
+  expect(JSON.parse(saved('gain.json')).total).toMatchObject({ requests: 1, uses: 1 });
+  expect(saved('origin.log').match(/GET \/menu\.pdf/g)).toHaveLength(1);
 });
