@@ -101,12 +101,6 @@ export class CoRequestCounts {
       }
       if ((this.#counts[place] ?? 0) < (this.#counts[rarest] ?? 0)) rarest = place;
     }
-    // A new file first reduces the count of the rarest one, so that one-off pairs do not displace frequent ones.
-    const left = (this.#counts[rarest] ?? 0) - visits;
-    if (left > 0) {
-      this.#counts[rarest] = left;
-      return;
-    }
     this.#coRequested[rarest] = coRequest;
     this.#counts[rarest] = visits;
     this.#pops[rarest] = pops;
