@@ -10,12 +10,13 @@ export interface Part {
 /** The system tests run the bundle, which operators install, and which starts sooner than the sources. */
 const ON_BUNDLE =
   'node --no-warnings .ci/package/bundle.ts && TEST_PROGRAM=node_modules/.cache/bundle/node/presage.js';
-/** This reporter prints the duration of each file. */
-const VITEST = 'vitest run --reporter=default';
+/** The first reporter prints the duration of each file. */
+const REPORTERS = '--reporter=default --reporter=./test/suites/failures.ts';
+const VITEST = `vitest run ${REPORTERS}`;
 
 /** The parts of `npm run test:all`, which are the same for every commit. */
 export const FIXED_PARTS: readonly Part[] = [
-  { name: 'quick', about: 'npm test', command: 'npm test -- --reporter=default' },
+  { name: 'quick', about: 'npm test', command: `npm test -- ${REPORTERS}` },
   {
     name: 'system',
     about: 'Daemons with faults and other programs, tutorials, the package, old data, and simulations',

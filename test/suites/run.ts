@@ -6,6 +6,7 @@ import { Argument, Command } from 'commander';
 import { findCommit } from '../../node/platform/commit.ts';
 import { table } from '../../node/platform/terminal.ts';
 import { ROOT } from '../support/package.ts';
+import { FAILURES } from './failures.ts';
 import { FIXED_PARTS, releaseParts } from './parts.ts';
 
 // Runs the parts of `test:all` or `test:release` in order. A failure stops no later part, so one run shows all failures.
@@ -69,6 +70,7 @@ const due = partsFor(seed).filter(({ name }) =>
 const title = `test:${suite}${isRelease ? `, seed ${seed}` : ''}`;
 
 mkdirSync(dirname(file), { recursive: true });
+writeFileSync(FAILURES, '');
 for (const { name } of due) delete outcomes[name];
 save();
 for (const { name, command } of due) {
@@ -86,6 +88,7 @@ const rows = listed.map(({ name }) => {
   return [name, result, seconds, commit];
 });
 const total = Object.values(outcomes).reduce((sum, { seconds }) => sum + seconds, 0);
+process.stdout.write(readFileSync(FAILURES));
 console.log(`\n=== ${title}: ${total} s\n${table(['part', 'result', 'seconds', 'commit'], rows)}`);
 if (!listed.every(({ name }) => hasPassed(name)))
   console.log(`To run the rest: ${program.name()} --continue`);
