@@ -5,6 +5,7 @@ import { measureAndPredict } from './prediction.ts';
 describe('presage simulate', () => {
   it('predicts the hit ratio and origin traffic of five daemons with limited storage', async () => {
     const { measured, predicted } = await measureAndPredict();
+    console.log(`Hit ratio: ${measured.hitRatio} measured, ${predicted.hitRatio} predicted`);
     expect(Math.abs(measured.hitRatio - predicted.hitRatio)).toBeLessThanOrEqual(0.03);
     expect(Math.abs(measured.originBytes / predicted.originBytes - 1)).toBeLessThanOrEqual(0.1);
   });

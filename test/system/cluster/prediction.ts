@@ -1,17 +1,16 @@
 import { Agent, request } from 'node:http';
-import { localLayout } from '../../../node/cli/simulation/layout.ts';
+import { type Layout, localLayout } from '../../../node/cli/simulation/layout.ts';
 import { PresagePolicy } from '../../../node/cli/simulation/presage.ts';
 import { Replay } from '../../../node/cli/simulation/replay.ts';
 import { type Random, seededRandom } from '../../../protocol/core/ports/random.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { scratch } from '../../e2e/daemon.ts';
 import { startOrigin } from '../../e2e/origin.ts';
+import { parseMetrics, scrape } from '../../support/prometheus-text.ts';
 
 const HOST = 'files.example';
 const POPS = 5;
 const CLIENTS = 20;
-/** Time that an origin on the same machine takes to respond, ms. */
-const ORIGIN_MS = 5;
 const RESOURCES = 3_000;
 const REQUESTS_PER_POP = 600;
 /** Shortest time between two requests at a PoP, ms. */
@@ -45,8 +44,25 @@ function zipf(random: Random): () => number {
   };
 }
 
+/**
+ * Returns the times that the PoPs have measured, as an operator would give them to `--pops`. They depend on the machine.
+ * The later a first byte comes, the more small files a PoP keeps, and so the more hits it has.
+ */
+async function measuredLayout({ pops }: TestCluster): Promise<Layout> {
+  const originMs: number[] = [];
+  const distances: number[][] = [];
+  for (const pop of pops) {
+    const metrics = parseMetrics(await scrape(pop));
+    const ofOrigin = (part: string) => metrics.get(`origin_response_seconds_${part}`)!;
+    originMs.push((1_000 * ofOrigin('sum')) / ofOrigin('count'));
+    const { peers } = await pop.rpc<{ peers: { pop: string; roundTripMs: number | null }[] }>('peers');
+    distances.push(pops.map(({ ready }) => peers.find((peer) => peer.pop === ready.id)?.roundTripMs ?? 0));
+  }
+  return { ...localLayout(POPS, Math.min(...originMs)), originMs, distances };
+}
+
 /** Returns the prediction of `presage simulate` for these requests. */
-function predict(requests: readonly SentRequest[], sizes: Float64Array) {
+function predict(requests: readonly SentRequest[], sizes: Float64Array, layout: Layout) {
   const sorted = [...requests].sort((a, b) => a.at - b.at);
   const trace = {
     requests: sorted.length,
@@ -58,7 +74,7 @@ function predict(requests: readonly SentRequest[], sizes: Float64Array) {
     pop: Uint16Array.from(sorted, ({ pop }) => pop),
     bytes: sorted.reduce((sum, { resource }) => sum + (sizes[resource] ?? 0), 0),
   };
-  const options = { ...localLayout(POPS, ORIGIN_MS), storage: STORAGE, bandwidth: 50 << 20 };
+  const options = { ...layout, storage: STORAGE, bandwidth: 50 << 20 };
   return new Replay(trace, options, new PresagePolicy()).run();
 }
 
@@ -122,7 +138,8 @@ export async function measureAndPredict() {
       (sum, [path, times]) => sum + times * origin.sizeOf(path),
       0,
     );
-    return { measured: { hitRatio, originBytes }, predicted: predict(sent, sizes) };
+    const layout = await measuredLayout(cluster);
+    return { measured: { hitRatio, originBytes }, predicted: predict(sent, sizes, layout) };
   } finally {
     agent.destroy();
     await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')));
