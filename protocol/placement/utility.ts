@@ -452,7 +452,8 @@ export class Utility {
     if (!copy) return;
     const { surroundings } = this.#options;
     const { kind, reporter } = copy.account;
-    const size = Math.max(copiedBytes, surroundings.sizeOf(resource));
+    // Summaries and forecasts have only rounded sizes.
+    const size = copiedBytes || surroundings.sizeOf(resource);
     const protectedUntil =
       kind === 'announcement' || kind === 'forecast'
         ? copy.protectedUntil

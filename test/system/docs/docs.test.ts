@@ -119,6 +119,10 @@ it('makes the first request a hit in docs/start/prediction.md', async () => {
   const { code, output } = await run(await withFreePorts(script.join('\n')));
   expect(code, output).toBe(0);
   const saved = (name: string) => readFileSync(join(directory, name), 'utf8');
-  expect(JSON.parse(saved('gain.json')).total).toMatchObject({ requests: 1, uses: 1 });
+  expect(JSON.parse(saved('gain.json')).total).toMatchObject({
+    requests: 1,
+    uses: 1,
+    replaced: { originBytes: 50_000 },
+  });
   expect(saved('origin.log').match(/GET \/menu\.pdf/g)).toHaveLength(1);
 });
