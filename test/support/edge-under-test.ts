@@ -67,7 +67,10 @@ export interface EdgeSetting {
   readonly originOptions?: Partial<OriginOptions>;
   readonly originDeps?: Partial<OriginDeps>;
   readonly blobs?: { readonly budgetBytes?: number; readonly memoryBytes?: number };
-  readonly fill?: (under: { readonly index: MemoryIndex; readonly blobs: Blobs }) => PeerFill;
+  readonly fill?: (under: {
+    readonly index: MemoryIndex;
+    readonly blobs: Blobs;
+  }) => Omit<PeerFill, 'timeoutMs'>;
 }
 
 /** Starts a real edge on a loopback port, with a real blob store in a temporary directory. */
@@ -112,7 +115,10 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
       index,
       blobs,
       site: (host) => (site.hosts.includes('*') || site.hosts.includes(host) ? site : undefined),
-      cluster: setting.fill && { hasPeers: () => true, peers: setting.fill({ index, blobs }) },
+      cluster: setting.fill && {
+        hasPeers: () => true,
+        peers: { timeoutMs: 10_000, ...setting.fill({ index, blobs }) },
+      },
       origin,
       markers: virtualMarkers(),
       fetchTimes: new FetchTimes(),

@@ -57,6 +57,8 @@ export interface HedgedPull {
 
 /** Fetches a resource from other PoPs. After `undefined` or an error, the caller falls back to the origin. */
 export interface PeerFill {
+  /** Maximum time that a client waits for other PoPs before its fill falls back to the origin, real ms. */
+  readonly timeoutMs: number;
   /** Whether a connected PoP is known to store a resource. */
   isHeld?(key16: Key16, announcedSize?: number): boolean;
   /** Returns `uncacheable` if another PoP has just requested the resource, and could not store the response. */

@@ -60,6 +60,10 @@ export class PeerSources implements PeerFill {
     this.#deps = deps;
   }
 
+  get timeoutMs(): number {
+    return this.#deps.puller.watchdog.missMs;
+  }
+
   async fill({ key, key16, site }: Parameters<PeerFill['fill']>[0], options: Options): Filled {
     const { audience, fetchTimes, reconciled } = this.#deps;
     const allowed = audience.peers(site);

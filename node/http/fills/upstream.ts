@@ -42,15 +42,13 @@ import type { Slicer } from './slices/slicer.ts';
 // response if there is one. Peers that are slower than the origin stay in reserve, in case it fails or is late
 // (`hedged-pull.ts`).
 //
-// - A failure of peers never fails a client's fill. After `PEERS_TIMEOUT_MS`, the origin is asked.
+// - A failure of peers never fails a client's fill. After `PeerFill.timeoutMs`, the origin is asked.
 // - Each origin request has a ticket, which records the purges that were applied before it was sent. If a matching
 //   purge arrives before the head of a storable response, the request is repeated, up to `REPEATS_MAX` times.
 // - A replica that is not trusted is never revalidated with its validator (`auditor.ts`).
 
 /** Maximum number of retries after a purge during a fetch, so that continuous purges cannot stall clients. */
 const REPEATS_MAX = 2;
-/** Maximum time that a client waits for other PoPs before the fill falls back to the origin, real ms. */
-const PEERS_TIMEOUT_MS = 10_000;
 /** Time that a client waits to learn whether this PoP reaches the origin again, real ms. */
 const PROBE_MS = 1_000;
 
@@ -392,7 +390,7 @@ export class Upstream {
     let cancelTimeout: (() => void) | undefined;
     void awaited.then(() => {
       if (!isOver)
-        cancelTimeout = clock.after(younger?.timeoutMs ?? PEERS_TIMEOUT_MS, () => controller.abort());
+        cancelTimeout = clock.after(younger?.timeoutMs ?? peers.timeoutMs, () => controller.abort());
     });
     try {
       return await peers.fill(resolved, {

@@ -21,6 +21,8 @@ const TICK_MS = 20;
 const PEERS_MAX = 4_096;
 /** Shortest deadline of a call that a peer answers from its own state, ms. */
 const CALL_MS = 3_000;
+/** Shortest deadline for all peers of a miss together, ms. */
+const MISS_MS = 10_000;
 
 /** Returns the deadline of such a call, ms. It must not end the call before `maxWaitMs` has passed. */
 export const callDeadlineMs = (maxWaitMs: number): number => Math.max(CALL_MS, maxWaitMs + USUAL_MAX_MS);
@@ -74,6 +76,11 @@ export class PeerWatchdog {
       },
     };
     this.#deps = deps;
+  }
+
+  /** The deadline for all peers of a miss, ms. It leaves one of them its time for an offer and a first chunk. */
+  get missMs(): number {
+    return Math.max(MISS_MS, 2 * callDeadlineMs(this.#deps.maxWaitMs) + WORK_MS);
   }
 
   skips(peer: PopId, service: PeerService): boolean {

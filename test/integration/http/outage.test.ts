@@ -78,6 +78,7 @@ describe.each(FAILURES)('While the origin %s', (_how, failure) => {
 
   /** A peer that is slower than the origin, and whose response has expired a minute ago. */
   const slowPeer: EdgeSetting['fill'] = ({ index, blobs }): PeerFill => ({
+    timeoutMs: 10_000,
     isHeld: () => true,
     async fill({ key, key16, site: { id } }, { use, onSlowerPeers }) {
       const pull = async () => {

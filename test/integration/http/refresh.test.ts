@@ -28,7 +28,7 @@ async function start(deps: Partial<EdgeDependencies> = {}, fields = {}, headers 
       clock,
       demand: demandClock(clock),
       isExpectedWithin: () => true,
-      cluster: { hasPeers: () => true, peers: { fill: async () => void state.fills++ } },
+      cluster: { hasPeers: () => true, peers: { timeoutMs: 10_000, fill: async () => void state.fills++ } },
       ...deps,
     },
   });
@@ -157,6 +157,7 @@ describe('Refresh before expiry', () => {
       cluster: {
         hasPeers: () => true,
         peers: {
+          timeoutMs: 10_000,
           fill: (_, { maxAgeMs, signal }) =>
             new Promise((resolve) => {
               if (maxAgeMs === undefined) resolve(undefined);

@@ -141,8 +141,10 @@ describe('Peer fill with a slow peer', () => {
   );
 
   it('respects a timeout of many seconds', async () => {
-    start(8_000);
-    expect(await miss()).toBeGreaterThanOrEqual(8_000);
+    start(12_000);
+    const waitedMs = await miss();
+    expect(waitedMs).toBeGreaterThanOrEqual(12_000);
+    expect(puller.watchdog.missMs).toBeGreaterThan(waitedMs);
   });
 
   it('skips a peer after three failures', async () => {
