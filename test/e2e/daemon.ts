@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
+import { withoutPriority } from '../support/priority.ts';
 
 const root = resolve(import.meta.dirname, '../..');
 /**
@@ -47,7 +48,7 @@ export async function startDaemon(
   dataDir: string,
   flags: readonly string[] = [],
   spawned: (pid: number | undefined) => void = () => undefined,
-  launcher: readonly string[] = [],
+  launcher: readonly string[] = process.env.VITEST ? withoutPriority() : [],
 ): Promise<Daemon> {
   const [program = '', ...args] = [...launcher, process.execPath];
   const given = (flag: string) => flags.includes(flag);

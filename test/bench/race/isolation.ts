@@ -2,6 +2,7 @@ import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { WITHOUT_PRIORITY } from '../../support/priority.ts';
 import { available, installed, PATH } from '../../support/programs.ts';
 import type { Outcome, Plan } from './plan.ts';
 
@@ -81,9 +82,5 @@ export async function serveIsolated<Task, Result>(work: (task: Task) => Promise<
   process.send(await work(task), () => process.exit(0));
 }
 
-/** Arguments of `setpriv`. As root, the HTTP threads of a PoP would go before the rivals that share their cores. */
-export const NODE_WITHOUT_PRIORITY: readonly string[] = [
-  '--bounding-set=-sys_nice',
-  '--inh-caps=-sys_nice',
-  process.execPath,
-];
+/** Arguments of `setpriv`. */
+export const NODE_WITHOUT_PRIORITY: readonly string[] = [...WITHOUT_PRIORITY, process.execPath];
