@@ -1,7 +1,10 @@
 import { getPriority, setPriority } from 'node:os';
 
-/** Steps of niceness. They give a thread three times the weight of another one. `LimitNICE` in the unit must allow them. */
-const STEPS = 5;
+/**
+ * Steps of niceness. They give a thread the weight of nine others, so it outweighs five even while they all run.
+ * `LimitNICE` in the unit must allow them.
+ */
+const STEPS = 10;
 
 /**
  * Lets the calling thread go before the others of this process when cores are short. Otherwise, hits share a core equally

@@ -60,19 +60,15 @@ describe.skipIf(process.platform !== 'linux')('A daemon with two HTTP threads', 
     },
   );
 
-  const mayRaise = Number(spawnSync('nice', ['-n', '-5', 'nice']).stdout) === getPriority() - 5;
+  const mayRaise = Number(spawnSync('nice', ['-n', '-10', 'nice']).stdout) === getPriority() - 10;
   it.runIf(mayRaise)('gives only them a higher priority', async () => {
-    const daemon = await startDaemon(join(directory, 'priority'), [
-      '--origin',
-      'http://127.0.0.1:9',
-      '--http-threads',
-      '2',
-    ]);
+    const flags = ['--origin', 'http://127.0.0.1:9', '--http-threads', '2'];
+    const daemon = await startDaemon(join(directory, 'priority'), flags, undefined, []);
     onTestFinished(async () => void (await daemon.stop()));
     const steps = readdirSync(`/proc/${daemon.process.pid}/task`).map(
       (id) => getPriority(Number(id)) - getPriority(),
     );
-    expect(steps.filter((step) => step < 0)).toEqual([-5, -5]);
+    expect(steps.filter((step) => step < 0)).toEqual([-10, -10]);
   });
 
   it('lets them read responses that have left the memory, until these are purged or changed', async () => {
