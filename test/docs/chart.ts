@@ -10,7 +10,7 @@ const CONTENDERS = [
   { name: 'presage', label: 'Presage', color: '#0969da' },
 ] as const;
 /** Lengths in pixels. */
-const PANEL = { width: 400, height: 108, margin: 16, label: 124, bar: 190, row: 22 };
+const PANEL = { width: 400, height: 108, margin: 16, label: 132, bar: 180, row: 22 };
 const COLUMNS = 2;
 const CAPTION_HEIGHT = 56;
 
