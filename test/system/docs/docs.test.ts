@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { chmodSync, cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { PROGRAM, scratch } from '../../e2e/daemon.ts';
+import { PRESAGE, scratch } from '../../e2e/daemon.ts';
 import { freePort } from '../../support/ports.ts';
 import { STEP_LINES, scriptOf } from './page.ts';
 
@@ -110,7 +110,7 @@ it('makes the first request a hit in docs/start/prediction.md', async () => {
   const page = readFileSync(join(root, 'docs/start/prediction.md'), 'utf8');
   const script = [
     DEFAULT_PORTS,
-    `presage() { node '${resolve(root, PROGRAM)}' "$@"; }`,
+    `presage() { node '${PRESAGE}' "$@"; }`,
     scriptOf(page.replace(VARYING, '…')),
     // A step is repeated until its output matches, so only the counts prove that the hit was the first request.
     'presage gain --json > ~/gain.json',
