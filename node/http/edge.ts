@@ -118,6 +118,7 @@ export class Edge {
     const encodings = new Encodings(deps);
     const encoded: FindEncoded = (replica, form) => encodings.get(replica, form);
     fills.onStored = ({ resolved, lines, isForChild }, replica) => {
+      context.threads?.stored(context.stored(replica, resolved.site));
       if (!isForChild && resolved.effectiveRules.settings.compress)
         prepareForm(context, encodings, context.stored(replica), lines('accept-encoding'));
     };

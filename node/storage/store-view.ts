@@ -88,8 +88,10 @@ export class StoreView {
     return rows.consistently(() => (rows.find(place) === place.position ? rows.sealAt(place.row) : 0));
   }
 
-  use({ row }: EntryPlace, now: number): void {
+  /** Counts a use, and returns whether it is the first under the present seal. */
+  use({ row }: EntryPlace, now: number): boolean {
     this.#rows.use(row, now);
+    return this.#rows.takeFirstUse(row);
   }
 
   #placesOf(key16: Key16): EntryPlace[] {

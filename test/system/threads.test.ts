@@ -113,6 +113,35 @@ describe.skipIf(process.platform !== 'linux')('A daemon with two HTTP threads', 
     expect(await daemon.stop()).toBe(0);
   });
 
+  it('lets them serve the first hit on a proactive replica, and counts it among many others', async () => {
+    const images = Array.from({ length: 8 }, (_, at) => `/${at}.png`);
+    const origin = createServer(({ url }, response) => {
+      const type = url === '/' ? 'text/html' : 'image/png';
+      response.writeHead(200, { 'cache-control': 'max-age=600', 'content-type': type });
+      response.end(url === '/' ? images.map((path) => `<img src="${path}">`).join('') : url);
+    }).listen(0, '127.0.0.1');
+    await once(origin, 'listening');
+    onTestFinished(() => void origin.close());
+    const { port } = origin.address() as AddressInfo;
+    const flags = ['--origin', `http://127.0.0.1:${port}`, '--http-threads', '2', '--http-prefetch', 'on'];
+    const daemon = await startDaemon(join(directory, 'proactive'), flags);
+    const status = () => daemon.rpc<Result<'status'>>('status');
+    const states = async () => (await status()).httpThreads;
+    const [client] = (await connectToEachThread(daemon.ready.http ?? '', states)) as [Client];
+    const before = (await status()).storage.replicas;
+    await get(client, '/');
+    await expect.poll(async () => (await status()).storage.replicas).toBe(before + 1 + images.length);
+    // After these, the thread reports only a sample.
+    for (let hit = 0; hit < 2_000; hit += 1) await get(client, '/popular.png');
+    const relayed = async () => (await states())[0]?.relayed ?? 0;
+    const relayedBefore = await relayed();
+    for (const path of [...images, ...images]) expect(String((await get(client, path)).body)).toBe(path);
+    // A spot check may take one.
+    expect((await relayed()) - relayedBefore).toBeLessThan(3);
+    await expect.poll(async () => (await status()).requests.mirroredHits).toBe(images.length);
+    expect(await daemon.stop()).toBe(0);
+  });
+
   it('lets them serve every kind of hit, and continues a download whose slices are lost', async () => {
     const text = Buffer.from('words '.repeat(30_000));
     let [version, film] = [1, bodyOf('/film', 1, 24_000_000)];

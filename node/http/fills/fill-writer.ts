@@ -198,9 +198,6 @@ export class FillWriter {
           signature: undefined,
         },
       });
-      // The main thread must see the first use of a proactive replica.
-      if (stored && source === 'client' && !fill.invalidated)
-        this.#context.threads?.stored(this.#context.stored(stored, resolved.site));
       await this.#limitVariants(resolved.key16);
       return fill.invalidated ? undefined : stored;
     } catch (error) {

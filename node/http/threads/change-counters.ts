@@ -1,5 +1,5 @@
 import { hash32, mix32 } from '../../../protocol/core/math/rendezvous.ts';
-import { tagOf } from '../../../protocol/core/ports/entries.ts';
+import { SEAL_MAX, tagOf } from '../../../protocol/core/ports/entries.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import {
   MAX_PREFIX_LENGTH,
@@ -110,7 +110,7 @@ export class ChangeCounters {
       if (counter < RESOURCES.start) sum += Atomics.load(this.#counts, counter);
     }
     // With an addition, no later count can give the same seal.
-    return 1 + ((digest + sum) % (2 ** 32 - 1));
+    return 1 + ((digest + sum) % SEAL_MAX);
   }
 
   isCurrent({ counters, sum }: Snapshot): boolean {

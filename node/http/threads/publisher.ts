@@ -3,7 +3,6 @@ import type { Key16 } from '../../../protocol/core/ids.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { type SharedEntries, tagOf } from '../../../protocol/core/ports/entries.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
-import { sliceOf } from '../../../protocol/core/slices.ts';
 import type { Invalidations } from '../../../protocol/purge/invalidation/scopes.ts';
 import { variantHash, variantId } from '../../../protocol/replication/catalogue/versions.ts';
 import type { ResolvedRequest } from '../admission/request.ts';
@@ -62,11 +61,9 @@ export class Publisher {
 
   /** Seals the row of a response if threads may serve it. They judge its freshness themselves. */
   #seal(stored: StoredResponse, variants: readonly Replica[]): void {
-    const { context, changes, entries } = this.#deps;
+    const { changes, entries } = this.#deps;
     const { replica } = stored;
-    const { key, key16, variant, source } = replica;
-    // Threads report only a sample, and the first use of a proactive replica must be counted.
-    if (source !== 'client' && !sliceOf(key) && context.deps.isUnusedReplica?.(key16)) return;
+    const { key16, variant } = replica;
     const snapshot = this.snapshotOf(stored, variants);
     if (snapshot) entries?.seal(variantId(key16, variantHash(variant)), changes.sealOf(replica, snapshot));
   }

@@ -36,6 +36,8 @@ export interface RequestLogRow {
   readonly kind: CacheResult;
   readonly rule: string | undefined;
   readonly variant: string | undefined;
+  /** See `RequestLog.unused`. */
+  readonly isFirstUse: boolean;
   readonly address: string;
   readonly status: number;
   readonly size: number;
@@ -66,6 +68,8 @@ export interface SliceLogRow
 export class RequestLog {
   /** The owner takes them. */
   readonly slices: SliceLogRow[] = [];
+  /** Proactive replicas before their first hit. No sample may leave that out, or they would count as waste. */
+  readonly unused = new WeakSet<Replica>();
   readonly #keepsHeads: boolean;
   readonly #clock: Clock;
   readonly #sampler: Sampler;
@@ -103,7 +107,8 @@ export class RequestLog {
     const now = this.#clock.monotonic();
     const durationMs = now - startedAt;
     this.#tap.served(client, requested, served, waitMs ?? durationMs, now);
-    const weight = this.#sampler.weigh(now);
+    const isFirstUse = stored !== undefined && this.unused.delete(stored.replica);
+    const weight = isFirstUse ? 1 : this.#sampler.weigh(now);
     const sampled = weight > 0 ? weight * this.#headSampler.weigh(now) : 0;
     const rule = action?.rule.name;
     const sums = weight > 0 || this.#keepsHeads ? undefined : this.#sumsOf(resolved);
@@ -130,6 +135,7 @@ export class RequestLog {
       kind,
       rule,
       variant: stored?.replica.variant,
+      isFirstUse,
       address: client.address,
       status,
       size,
@@ -262,12 +268,12 @@ export class RequestLogReplay {
       deps.observeSlice?.({ ...slice, site, region, clientPrefixHash, bytes: 0, at: deps.demand.now() });
   }
 
-  #use({ key16, site }: Resolved, { variant, at }: RequestLogRow) {
+  #use({ key16, site }: Resolved, { variant, at, isFirstUse }: RequestLogRow) {
     const { context } = this.#edge;
     const { index, clock } = context.deps;
     const find = () => index.get(key16).find((held) => held.variant === variant);
     // Only a replica in this memory is refreshed before it expires, and scanned for parts. From the page cache, it loads at once.
-    if (!find() && this.#loads.take(clock.monotonic())) void index.load(key16);
+    if (!find() && (isFirstUse || this.#loads.take(clock.monotonic()))) void index.load(key16);
     const replica = find();
     if (!replica) return undefined;
     const stored = context.stored(replica, site);

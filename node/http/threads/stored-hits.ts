@@ -48,7 +48,7 @@ export interface StoredHitsDeps {
   readonly changes: ChangeCounters;
   readonly copies: ThreadCache;
   readonly relay: Pick<Relay, 'check'>;
-  readonly log: Pick<RequestLog, 'addSlice'>;
+  readonly log: Pick<RequestLog, 'addSlice' | 'unused'>;
 }
 
 /** A replica from the disk. It may not be valid. */
@@ -114,10 +114,11 @@ export class StoredHits {
 
   /** Makes a replica a copy if it is valid. Its snapshot is older than this verdict, so it misses no later change. */
   async #keep(read: Read): Promise<boolean> {
-    const { view, changes, relay, copies, context } = this.#deps;
+    const { view, changes, relay, copies, context, log } = this.#deps;
     const isSealed = (): boolean => view.sealOf(read.place) === changes.sealOf(read, read.snapshot);
     if (!isSealed() && !(await relay.check(read.key16).then(isSealed))) return false;
-    view.use(read.place, context.deps.demand.now());
+    const isFirstUse = view.use(read.place, context.deps.demand.now());
+    if (isFirstUse && read.source !== 'client') log.unused.add(read);
     copies.keepIfRepeated(read);
     return true;
   }

@@ -1,9 +1,10 @@
 import { type BlobTable, DISKS_MAX } from '../../../protocol/core/blob-table.ts';
-import type {
-  EntryKey,
-  EntrySummary,
-  EntryTableMemory,
-  SharedEntries,
+import {
+  type EntryKey,
+  type EntrySummary,
+  type EntryTableMemory,
+  SEAL_MAX,
+  type SharedEntries,
 } from '../../../protocol/core/ports/entries.ts';
 import type { Random } from '../../../protocol/core/ports/random.ts';
 import { SharedRows } from '../../../protocol/core/shared-rows.ts';
@@ -12,6 +13,8 @@ import { diskAt, hashOf, type KeyHash, UNIT } from './format.ts';
 
 /** The columns of a row, beside its tag. `SHAPE` has the mark and the length, and `BLOB` a row of the `BlobTable`. */
 const [SHAPE, POSITION_HIGH, POSITION_LOW, BLOB, COUNT, COLUMNS] = [0, 1, 2, 3, 4, 5];
+/** The bit above a seal: no thread has served the row since it was sealed. */
+const UNUSED = SEAL_MAX + 1;
 /** Share of all rows below which those of a group are searched for, since random draws would seldom find one. */
 const RARE_SHARE = 1 / 128;
 /** Rows that such a search collects for each that it returns. Neighbors are often slices of one file. */
@@ -55,7 +58,12 @@ export class EntryRows {
   }
 
   sealAt(row: number): number {
-    return Atomics.load(this.memory.seals, row);
+    return Atomics.load(this.memory.seals, row) & SEAL_MAX;
+  }
+
+  /** Returns true once after a row has got its seal, in whichever thread asks first. */
+  takeFirstUse(row: number): boolean {
+    return Atomics.and(this.memory.seals, row, SEAL_MAX) > SEAL_MAX;
   }
 
   /** Returns the variants of a resource, and rarely another resource. */
@@ -175,7 +183,7 @@ export class EntryTable extends EntryRows implements SharedEntries {
   }
 
   #setSeal(row: number, seal: number): void {
-    if (row !== 0 && this.sealAt(row) !== seal) Atomics.store(this.memory.seals, row, seal);
+    if (row !== 0 && this.sealAt(row) !== seal) Atomics.store(this.memory.seals, row, seal | UNUSED);
   }
 
   summaryOf({ row, tag, units, blob }: EntryPlace, now: number): EntrySummary {

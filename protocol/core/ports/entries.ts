@@ -46,6 +46,8 @@ export interface EntryTableMemory {
   readonly seals: Uint32Array;
 }
 
+export const SEAL_MAX = 2 ** 31 - 1;
+
 /** The table as it is offered to other threads. A row has a *seal*, which tells them whether they may serve it. */
 export interface SharedEntries {
   readonly memory: EntryTableMemory;
