@@ -3,8 +3,7 @@ import type { PlannerHandle } from '../../forecasting/planner/thread.ts';
 import { codeOf } from '../../protocol/core/errors.ts';
 import type { Key16, PopId } from '../../protocol/core/ids.ts';
 import type { Table, TableWrite } from '../../protocol/core/ports/database.ts';
-import type { Log } from '../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../protocol/core/ports/metrics.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
 
 const SIGNALS_KEY = 'signals';
@@ -15,12 +14,10 @@ const WINDOWS_KEY = 'windows';
  */
 const BATCH = { savedSeries: 128, restoredRows: 32 };
 
-export interface DemandArchiveDeps {
+export interface DemandArchiveDeps extends Pick<World, 'log' | 'metrics'> {
   readonly history: Table<HistoryRow[1]>;
   readonly learned: Table<unknown>;
   readonly accuracy: Table<AccuracyTally>;
-  readonly log: Log;
-  readonly metrics: Metrics;
 }
 
 /** Stores the planner's state, with one row per resource and per accuracy tally. */

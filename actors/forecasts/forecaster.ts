@@ -16,11 +16,10 @@ import type { Decision } from '../../protocol/consensus/decision/decision.ts';
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import { coded, codeOf, PresageError } from '../../protocol/core/errors.ts';
 import type { Key16, PopId, RegionId } from '../../protocol/core/ids.ts';
-import type { DemandClock } from '../../protocol/core/ports/clock.ts';
 import type { Table } from '../../protocol/core/ports/database.ts';
-import type { Events } from '../../protocol/core/ports/events.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import type { ReplicaSource } from '../../protocol/core/replica.ts';
 import { type Flow, type FlowShares, mergeFlows, scaled } from '../../protocol/demand/flows.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
@@ -120,17 +119,15 @@ export interface ForecastExplanation extends Explanation {
   readonly planned: PlanState;
 }
 
-export interface ForecasterDeps {
+export interface ForecasterDeps extends Pick<World, 'demand' | 'events'> {
   /** Starts a planner thread. Called at every start of the actor. */
   readonly planner: () => PlannerThread;
   /** Parameters of the neural network that assists forecasts, if one has been trained. */
   readonly neuralNetwork: () => Float64Array | undefined;
   /** Returns the PoPs with a valid certificate. */
   readonly members: () => readonly PlannerMember[];
-  readonly demand: DemandClock;
   readonly peers: Pick<Peers, 'self'>;
   readonly streams: Streams;
-  readonly events: Events;
   readonly history: Table<HistoryRow[1]>;
   readonly learned: Table<unknown>;
   readonly accuracy: Table<AccuracyTally>;

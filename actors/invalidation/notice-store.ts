@@ -1,6 +1,5 @@
 import * as v from 'valibot';
 import { codeOf, type ErrorCode, PresageError } from '../../protocol/core/errors.ts';
-import type { Clock } from '../../protocol/core/ports/clock.ts';
 import {
   type Database,
   RECOVER_MS,
@@ -9,9 +8,8 @@ import {
   type TableWrite,
 } from '../../protocol/core/ports/database.ts';
 import type { Disk } from '../../protocol/core/ports/disk.ts';
-import type { Log } from '../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 import { sleep } from '../../protocol/core/ports/waiting.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import { decode, encode, type MessageSpec } from '../../protocol/core/wire/codec.ts';
 import { bytes, uint } from '../../protocol/core/wire/schemas.ts';
 import { Ledger, type LedgerOptions } from '../../protocol/purge/notices/ledger.ts';
@@ -88,17 +86,14 @@ interface PendingWrite {
   readonly reject: (error: unknown) => void;
 }
 
-export interface NoticeStoreDeps {
+export interface NoticeStoreDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
   readonly database: Database;
   /** Directory of the `Witness`. */
   readonly disk: Disk;
   /** Whether purges have been lost that are no longer notices. */
   readonly hasLostBatches?: boolean;
-  readonly clock: Clock;
   /** Evicts content. */
   freeSpace(bytes: number): Promise<void>;
-  readonly log: Log;
-  readonly metrics: Metrics;
 }
 
 /**

@@ -1,7 +1,6 @@
 import type { PopId } from '../../protocol/core/ids.ts';
-import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Database, Table, TableWrite } from '../../protocol/core/ports/database.ts';
-import type { Log } from '../../protocol/core/ports/log.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import {
   LOGGED_PURGE,
   type LoggedPurge,
@@ -19,11 +18,9 @@ const OPEN_MS = 10_000;
 /** Maximum number of purges that are removed at a time. */
 const PRUNE_BATCH = 4_096;
 
-export interface PurgeLogDeps {
+export interface PurgeLogDeps extends Pick<World, 'clock' | 'log'> {
   readonly database: Database;
   readonly receipts: Receipts;
-  readonly clock: Clock;
-  readonly log: Log;
   /** The other PoPs of the cluster, connected or not. */
   roster(): readonly PopId[];
 }

@@ -1,16 +1,11 @@
 import { coded, PresageError } from '../../protocol/core/errors.ts';
-import type { Clock } from '../../protocol/core/ports/clock.ts';
-import type { Log } from '../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 import { untilTick } from '../../protocol/core/ports/waiting.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import type { ActorContext, ActorRef, ActorReply, Behavior, CreateBehavior, MailboxPolicy } from './actor.ts';
 import { type Envelope, Mailbox } from './mailbox.ts';
 
 /** Services that the kernel uses. `yieldTurn` lets the event loop handle I/O between batches of messages. */
-export interface KernelDeps {
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly metrics: Metrics;
+export interface KernelDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
   yieldTurn(): Promise<void>;
 }
 

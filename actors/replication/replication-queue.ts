@@ -1,11 +1,9 @@
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import { codeOf } from '../../protocol/core/errors.ts';
 import type { Key16 } from '../../protocol/core/ids.ts';
-import type { Clock } from '../../protocol/core/ports/clock.ts';
-import type { Events } from '../../protocol/core/ports/events.ts';
-import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
 import { sleep } from '../../protocol/core/ports/waiting.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import type { Replica, ReplicaSource } from '../../protocol/core/replica.ts';
 import type { Part, ReplicationRequest } from '../../protocol/placement/replica-utility.ts';
 import { Bandwidth } from '../../protocol/replication/bandwidth.ts';
@@ -26,10 +24,9 @@ export type ReplicationResult =
 export type ReplicationPace = (bytes: number) => Promise<void>;
 export type Fetch = (pace: ReplicationPace) => Promise<Replica | ReplicationResult>;
 
-export interface ReplicationQueueDeps extends Pick<ActorContext<never>, 'pipe'> {
-  readonly clock: Clock;
-  readonly metrics: Metrics;
-  readonly events: Events;
+export interface ReplicationQueueDeps
+  extends Pick<ActorContext<never>, 'pipe'>,
+    Pick<World, 'clock' | 'events' | 'metrics'> {
   /** Bandwidth limit for replication. */
   readonly bytesPerSecond: number;
   /** Whether a replication of this kind has nothing left to fetch. */

@@ -2,10 +2,9 @@ import type { BurstDetector } from '../../forecasting/signals/bursts.ts';
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import { isInFuture } from '../../protocol/core/clock-steps.ts';
 import type { Key16, RegionId } from '../../protocol/core/ids.ts';
-import type { DemandClock } from '../../protocol/core/ports/clock.ts';
-import type { Events } from '../../protocol/core/ports/events.ts';
 import type { Gossip } from '../../protocol/core/ports/gossip.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
 import type { Observation } from '../../protocol/demand/window.ts';
 import type { ReportedDemand } from '../../protocol/placement/replica-utility.ts';
@@ -21,12 +20,10 @@ export interface BurstReporterMessage {
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message = BurstReporterMessage | { readonly type: 'second' };
 
-export interface BurstReporterDeps {
+export interface BurstReporterDeps extends Pick<World, 'demand' | 'events'> {
   readonly bursts: BurstDetector;
   readonly gossip: Gossip;
   readonly peers: Peers;
-  readonly events: Events;
-  readonly demand: DemandClock;
   /** Returns a valid stored replica of a resource. */
   held(key16: Key16): Replica | undefined;
   /** Called with each burst that another PoP reports. */

@@ -1,11 +1,9 @@
 import * as v from 'valibot';
 import { lasts } from '../../protocol/core/clock-steps.ts';
 import { codeOf } from '../../protocol/core/errors.ts';
-import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Table } from '../../protocol/core/ports/database.ts';
-import type { Log } from '../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 import type { Random } from '../../protocol/core/ports/random.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import type { History } from '../../protocol/demand/history.ts';
 import { trimmed } from '../demand/history.ts';
 import { NETWORK_LEAST, seasonalForecast } from '../demand/seasonal.ts';
@@ -216,12 +214,8 @@ export const SAVED_NETWORK = v.strictObject({
 });
 export type SavedNetwork = v.InferOutput<typeof SAVED_NETWORK>;
 
-export interface NetworkTrainerDeps {
+export interface NetworkTrainerDeps extends Pick<World, 'clock' | 'log' | 'metrics' | 'random'> {
   readonly table: Pick<Table<SavedNetwork>, 'get' | 'put'>;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-  readonly metrics: Metrics;
 }
 
 /** For `status` and `accuracy`. */

@@ -17,8 +17,7 @@ import { coded, codeOf, PresageError } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Database, Table, TableSpec } from '../../protocol/core/ports/database.ts';
-import type { Log } from '../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../protocol/core/ports/metrics.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import type { DocumentExchange } from './document-exchange.ts';
 import { loadCharter } from './files.ts';
 import type { Gated } from './upgrade-gate.ts';
@@ -49,11 +48,9 @@ export interface ActiveCharterOptions {
   readonly isRevoked: (key: PopId) => boolean;
 }
 
-export interface ActiveCharterDeps {
+export interface ActiveCharterDeps extends Pick<World, 'log' | 'metrics'> {
   readonly clock: Pick<Clock, 'now'>;
   readonly database: Database;
-  readonly log: Log;
-  readonly metrics: Metrics;
 }
 
 /**

@@ -2,8 +2,7 @@ import type { Routing } from '../../actors/steering/router.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import type { Profile } from '../../protocol/cluster/membership/profile.ts';
 import type { PopId, SiteId } from '../../protocol/core/ids.ts';
-import type { Clock } from '../../protocol/core/ports/clock.ts';
-import type { Metrics } from '../../protocol/core/ports/metrics.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import { type Problem, problem } from '../../protocol/core/problems.ts';
 import { OverflowTargets } from '../../protocol/routing/overflow.ts';
 import { overflowName, overflowWildcard, usesOverflow } from '../../protocol/sites/overflow-names.ts';
@@ -12,10 +11,8 @@ import type { Edge } from '../http/edge.ts';
 import { hasCertificate } from '../http/tls/certificates.ts';
 import type { Census } from '../p2p/network/census.ts';
 
-export interface OverflowDeps {
+export interface OverflowDeps extends Pick<World, 'clock' | 'metrics'> {
   readonly self: { readonly pop: PopId; readonly name: string };
-  readonly clock: Clock;
-  readonly metrics: Metrics;
   readonly census: Pick<Census, 'others'>;
   charter(): Charter;
   edge(): Edge;

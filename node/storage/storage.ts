@@ -16,12 +16,9 @@ import { PresageError } from '../../protocol/core/errors.ts';
 import { HybridClock } from '../../protocol/core/hybrid-clock.ts';
 import type { ResourceKey, SiteId } from '../../protocol/core/ids.ts';
 import type { Blobs } from '../../protocol/core/ports/blobs.ts';
-import type { Clock, DemandClock } from '../../protocol/core/ports/clock.ts';
 import type { Database, TableSpec } from '../../protocol/core/ports/database.ts';
 import type { Disk } from '../../protocol/core/ports/disk.ts';
-import type { Log } from '../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../protocol/core/ports/metrics.ts';
-import type { Random } from '../../protocol/core/ports/random.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import { record } from '../../protocol/core/wire/fields.ts';
 import { regionId } from '../../protocol/core/wire/schemas.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
@@ -163,7 +160,7 @@ const ARCHIVE_SHARE = 1 / 64;
 const ARCHIVE_BYTES_MIN = 128 << 20;
 
 /** Creates the data directory and opens the database, which locks it. Throws `STORE_LOCKED` or `STORE_IO`. */
-export async function openDatabase(config: Config, deps: { log: Log; metrics: Metrics }): Promise<Database> {
+export async function openDatabase(config: Config, deps: Pick<World, 'log' | 'metrics'>): Promise<Database> {
   try {
     for (const folder of PRIVATE_FOLDERS.map((name) => join(config.dataDir, name))) {
       await mkdir(folder, { recursive: true, mode: 0o700 });
@@ -186,7 +183,7 @@ export async function openDatabase(config: Config, deps: { log: Log; metrics: Me
 export async function openStoreFiles(
   config: Pick<Config, 'dataDir' | 'storage'>,
   { privateKey, storageKey = privateKey }: Pick<Identity, 'privateKey' | 'storageKey'>,
-  deps: { readonly clock: Clock; readonly log: Log; readonly metrics: Metrics; readonly random: Random },
+  deps: Pick<World, 'clock' | 'log' | 'metrics' | 'random'>,
 ): Promise<StoreFiles & { readonly place: BlobPlace }> {
   const { dataDir, storage } = config;
   const disks = await openDisks(config, deps);
@@ -218,16 +215,12 @@ export async function openStore(
   /** Whether this PoP is standalone, and so has no peer to reconcile purges with. */
   alone: boolean,
   database: Database,
-  deps: StoreFiles & {
-    readonly log: Log;
-    readonly metrics: Metrics;
-    readonly clock: Clock;
-    readonly demand: DemandClock;
-    readonly random: Random;
-    readonly sitePolicy?: SitePolicy;
-    readonly estimates?: Estimates;
-    yieldTurn(): Promise<void>;
-  },
+  deps: StoreFiles &
+    Pick<World, 'clock' | 'demand' | 'log' | 'metrics' | 'random'> & {
+      readonly sitePolicy?: SitePolicy;
+      readonly estimates?: Estimates;
+      yieldTurn(): Promise<void>;
+    },
 ): Promise<Store> {
   const { log, metrics, clock, demand, random, disks } = deps;
   const { self, privateKey, storageKey = privateKey } = identity;

@@ -1,11 +1,10 @@
 import { coded, codeOf } from '../../../protocol/core/errors.ts';
 import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
 import type { Blobs } from '../../../protocol/core/ports/blobs.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Table } from '../../../protocol/core/ports/database.ts';
 import type { Entries, ScannedBatch, ScannedEntry } from '../../../protocol/core/ports/entries.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { key16OfVariant, type VariantId } from '../../../protocol/replication/catalogue/versions.ts';
 import { replicaOf } from './tables.ts';
@@ -19,11 +18,9 @@ const PLACE = 'scrub';
 /** How a site's content may be stored here. */
 export type StorageRule = 'plain' | 'encrypted' | 'forbidden';
 
-export interface ScrubberDeps {
+export interface ScrubberDeps extends Pick<World, 'clock' | 'log'> {
   readonly entries: Entries;
   readonly blobs: Blobs;
-  readonly clock: Clock;
-  readonly log: Log;
   /** Keeps the place of the regular scrub, which takes days on a large store. */
   readonly meta: Table<number>;
   /** Rate at which the store is read. */

@@ -1,15 +1,12 @@
 import { codeOf } from '../../../protocol/core/errors.ts';
 import type { Table } from '../../../protocol/core/ports/database.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import type { ReplicaUtility } from '../../../protocol/placement/replica-utility.ts';
 
 const KEY = 'worth';
 
-export interface UtilityArchiveDeps {
+export interface UtilityArchiveDeps extends Pick<World, 'log' | 'metrics'> {
   readonly learned: Table<unknown>;
-  readonly log: Log;
-  readonly metrics: Metrics;
   /** Yields to the event loop. */
   yieldTurn(): Promise<void>;
 }

@@ -3,10 +3,9 @@ import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { coded, ERRORS, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import type { SiteId } from '../../../protocol/core/ids.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { highest } from '../../../protocol/core/ports/limits.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
-import { declareLimit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
+import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
 import { isPurgeToken, type PurgeTokens } from '../../cluster/purge-tokens.ts';
@@ -60,13 +59,10 @@ const EXTRA_HEADERS: Readonly<Record<number, Fields>> = {
   429: [['retry-after', '6']],
 };
 
-export interface PurgeApiDeps {
+export interface PurgeApiDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
   readonly tokens: Pick<PurgeTokens, 'authenticate'>;
   readonly networks: PurgeNetworks;
   readonly sites: Sites<Pick<Site, 'id' | 'hosts'>>;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly metrics: Metrics;
   orderOf(wish: PurgeWish): Promise<PurgeOrder>;
   purge(orders: readonly PurgeOrder[], options: PurgeOptions): Promise<PurgeOutcome>;
   purges(params: Call<'purges'>): Promise<Result<'purges'>>;

@@ -1,10 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import type { Located } from '../../../protocol/cluster/charter/geography.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
-import type { Random } from '../../../protocol/core/ports/random.ts';
 import { untilTick } from '../../../protocol/core/ports/waiting.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { RequestCounts } from '../../platform/request-counts.ts';
 import { ThreadRecords } from '../../platform/thread-report.ts';
@@ -38,16 +36,12 @@ export interface DnsServerOptions {
   readonly reusePort?: boolean | undefined;
 }
 
-export interface DnsServerDeps {
+export interface DnsServerDeps extends Pick<World, 'clock' | 'log' | 'metrics' | 'random'> {
   /** Returns the current routing table. */
   readonly table: () => RoutingTable;
   readonly regionOf: (address: Uint8Array, prefixLength: number) => Pick<Located, 'region' | 'scope'>;
   /** Results are cached until the table changes. */
   readonly siteOfName: SiteOfName;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly metrics: Metrics;
-  readonly random: Random;
 }
 
 export interface DnsListener {

@@ -3,10 +3,7 @@ import * as Comlink from 'comlink';
 import { type Remote, startThread, type Thread } from '../../../forecasting/workers/thread.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16, PopId } from '../../../protocol/core/ids.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
-import type { Random } from '../../../protocol/core/ports/random.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { overlap } from '../../config/listeners.ts';
 import { publishReport } from '../../platform/thread-report.ts';
@@ -29,14 +26,10 @@ export interface DnsThreadsOptions extends DnsServerOptions {
   readonly geoDatabase?: string | undefined;
 }
 
-export interface DnsThreadsDeps {
+export interface DnsThreadsDeps extends Pick<World, 'clock' | 'log' | 'metrics' | 'random'> {
   readonly charter: ThreadCharter;
   /** PoPs that hold a resource now. */
   readonly holders: (key16: Key16) => readonly PopId[] | undefined;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly metrics: Metrics;
-  readonly random: Random;
   /** Lets tests intercept threads in order to terminate them. */
   readonly startThread?: typeof startDnsThread | undefined;
 }

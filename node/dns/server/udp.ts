@@ -1,8 +1,7 @@
 import { createSocket } from 'node:dgram';
 import { isIPv6 } from 'node:net';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import type { KeptSocket } from '../../config/listeners.ts';
 import { senderAddress } from '../../platform/address.ts';
 import { descriptorOf } from '../../platform/socket-calls.ts';
@@ -31,7 +30,7 @@ export type KeptPair = Readonly<Record<'udp' | 'tcp', KeptSocket | undefined>>;
 export async function listenUdp(
   options: UdpBinding,
   respond: Respond,
-  deps: { readonly log: Log; readonly metrics: Metrics },
+  deps: Pick<World, 'log' | 'metrics'>,
 ): Promise<Listening> {
   const fd = options.kept?.udp && (await descriptorOf(options.kept.udp));
   const family = isIPv6(options.host) ? 6 : 4;

@@ -1,10 +1,9 @@
 import { CLIENT_LEFT } from '../../../protocol/admin/monitoring/response-counts.ts';
 import { codeOf, type PresageError } from '../../../protocol/core/errors.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { Extent, type Piece } from '../../../protocol/core/ports/extents.ts';
-import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { PART_BYTES_MIN, type Uplink } from '../../../protocol/routing/uplink.ts';
 import type { PendingLease } from '../cache/lease-issuer.ts';
 import type { Reply, Sent } from '../cache/reply.ts';
@@ -36,9 +35,7 @@ import { drained, writeExtent } from './writing.ts';
 const WHOLE_MAX = PIECE_BYTES;
 const NO_BYTES = new Uint8Array();
 
-export interface DeliveryDeps extends PopNames {
-  readonly clock: Clock;
-  readonly metrics: Metrics;
+export interface DeliveryDeps extends PopNames, Pick<World, 'clock' | 'metrics'> {
   readonly encodings: Encodings;
   readonly uplink: Uplink;
   /** Maximum time for a client to read one piece of a body, real ms. */

@@ -1,6 +1,5 @@
 import type { Socket } from 'node:net';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { isLocalhost, prefixOf, senderAddress } from '../../platform/address.ts';
 import { FastConnection, type FastConnectionDeps } from '../http1/fast-connection.ts';
 import { Pipeline, pipelinePlaces } from '../http1/pipelining.ts';
@@ -14,11 +13,9 @@ import { declareTimeouts } from '../messages/timeouts.ts';
 
 const BUFFERS_SHARE = 1 / 16;
 
-export interface FastPathDeps {
+export interface FastPathDeps extends Pick<World, 'clock' | 'metrics'> {
   readonly receive: Receive;
   readonly slowPath: SlowPath;
-  readonly clock: Clock;
-  readonly metrics: Metrics;
   readonly isFront: (address: string) => boolean;
   readonly refused: Refused;
   /** The part of `memory.total` that belongs to this thread, bytes. */

@@ -1,7 +1,5 @@
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { Random } from '../../../protocol/core/ports/random.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 
 /** A URL that a source reports, before validation. */
 export interface Mention {
@@ -31,11 +29,7 @@ export interface Connector {
   close(): Promise<void> | void;
 }
 
-export interface ConnectorDeps {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-  readonly metrics: Metrics;
+export interface ConnectorDeps extends Pick<World, 'clock' | 'log' | 'metrics' | 'random'> {
   /** Whether a URL belongs to one of our sites. Connectors need not track other URLs. */
   concerns(url: string): boolean;
   take(source: string, mentions: readonly Mention[]): void;

@@ -2,9 +2,8 @@ import type { DemandSignal } from '../../../forecasting/signals/signals.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import type { Key16, PopId, RegionId } from '../../../protocol/core/ids.ts';
-import type { Clock, DemandClock } from '../../../protocol/core/ports/clock.ts';
 import type { Gossip, GossipVerdict } from '../../../protocol/core/ports/gossip.ts';
-import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import {
   type SharedSignal,
@@ -14,11 +13,8 @@ import {
   type SignalWay,
 } from '../../../protocol/demand/signal.ts';
 
-export interface SignalRelayDeps {
+export interface SignalRelayDeps extends Pick<World, 'clock' | 'demand' | 'metrics'> {
   readonly gossip: Gossip;
-  readonly clock: Clock;
-  readonly demand: DemandClock;
-  readonly metrics: Metrics;
   nameOf(pop: PopId): string;
   regions(): readonly RegionId[];
   horizonMs(): number;

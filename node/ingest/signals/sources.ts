@@ -1,7 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { PresageError } from '../../../protocol/core/errors.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
-import type { Random } from '../../../protocol/core/ports/random.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import type { Config } from '../../config/config.ts';
 import { type Endpoint, printEndpoint } from '../../config/units.ts';
 import { decodeWritten } from '../../config/written-text.ts';
@@ -15,10 +14,7 @@ import {
 } from './validator.ts';
 import type { Webhook } from './webhook.ts';
 
-export interface SignalSourcesDeps extends SignalValidatorDeps {
-  readonly log: Log;
-  readonly random: Random;
-}
+export interface SignalSourcesDeps extends SignalValidatorDeps, Pick<World, 'log' | 'random'> {}
 
 /** State and counts of a source, for `status`. */
 export interface SignalSourceRow extends SourceCounts {

@@ -9,8 +9,7 @@ import {
   type ResourceKey,
   type SiteId,
 } from '../../../protocol/core/ids.ts';
-import type { Clock, DemandClock } from '../../../protocol/core/ports/clock.ts';
-import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { canonicalHost, canonicalTarget, hostName } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
@@ -36,15 +35,12 @@ export interface SignaledResource {
   readonly site: SiteId;
 }
 
-export interface SignalValidatorDeps {
+export interface SignalValidatorDeps extends Pick<World, 'clock' | 'demand' | 'metrics'> {
   readonly sites: Pick<Sites, 'ofHost'>;
   readonly names: Pick<Names, 'get' | 'learn'>;
   regions(): readonly RegionId[];
   /** How long a signal stays active, demand ms. */
   horizonMs(): number;
-  readonly clock: Clock;
-  readonly demand: DemandClock;
-  readonly metrics: Metrics;
   deliver(signals: readonly DemandSignal[]): void;
 }
 

@@ -4,9 +4,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import type { AddressInfo } from 'node:net';
 import * as v from 'valibot';
 import { coded, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import type { Endpoint } from '../../config/units.ts';
 import type { Mention } from './connector.ts';
 import type { SignalVerdict } from './validator.ts';
@@ -57,10 +55,7 @@ export interface WebhookOptions {
   readonly secret: Uint8Array;
 }
 
-export interface WebhookDeps {
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly metrics: Metrics;
+export interface WebhookDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
   take(source: string, mentions: readonly Mention[]): readonly SignalVerdict[];
 }
 

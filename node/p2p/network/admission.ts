@@ -12,9 +12,8 @@ import type { Certificate } from '../../../protocol/cluster/membership/certifica
 import type { Profile } from '../../../protocol/cluster/membership/profile.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
-import { declareLimit, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
+import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { MemberHosts, PendingConnections } from './pending-connections.ts';
 
 // Admission. Anyone can connect to the peer port, and TLS proves only that a peer has the key of its id. To belong to
@@ -45,10 +44,7 @@ interface Handshake {
   cancelDeadline: () => void;
 }
 
-export interface PeerAdmissionDeps {
-  readonly log: Log;
-  readonly metrics: Metrics;
-  readonly clock: Clock;
+export interface PeerAdmissionDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
   /** Verifies the peer's certificate. Throws `ADMIT_*`. */
   readonly check: (certificate: Uint8Array, remote: PopId) => Certificate;
   /** Called when both sides of a connection have accepted each other. Version 1 gives no profile. */

@@ -1,8 +1,7 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import type { PopId } from '../../../protocol/core/ids.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { endpointOf } from '../../config/transfer.ts';
 
 /** Maximum number of machines that are tracked for one key. */
@@ -19,9 +18,7 @@ export interface Machine {
   readonly addresses: readonly string[];
 }
 
-export interface ClonesDeps {
-  readonly clock: Clock;
-  readonly log: Log;
+export interface ClonesDeps extends Pick<World, 'clock' | 'log'> {
   /** Asks on each connection to a PoP which process it leads to. Returns those that reply. */
   identify(pop: PopId): Promise<readonly Machine[]>;
   /** Called when the machines of a cloned PoP change, and with none when only one is left. */

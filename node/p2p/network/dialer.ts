@@ -1,9 +1,7 @@
 import { chooseNeighbors } from '../../../protocol/cluster/membership/topology.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
-import type { Random } from '../../../protocol/core/ports/random.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 
 /** Bounds of the exponential backoff between dials, ms. Jitter multiplies each delay by 0.5 to 1.5. */
 export const FIRST_DELAY_MS = 500;
@@ -24,10 +22,7 @@ interface Target {
   cancel: (() => void) | undefined;
 }
 
-export interface DialerDeps {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
+export interface DialerDeps extends Pick<World, 'clock' | 'log' | 'random'> {
   /** Opens a connection, waits for admission and returns the peer's id. */
   readonly dial: (addresses: readonly string[], pop: PopId | undefined) => Promise<PopId>;
   readonly isConnected: (pop: PopId) => boolean;

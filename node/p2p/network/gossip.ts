@@ -8,10 +8,9 @@ import type {
   GossipTopic,
   GossipVerdict,
 } from '../../../protocol/core/ports/gossip.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { Streams } from '../../../protocol/core/ports/streams.ts';
 import { versionsOf } from '../../../protocol/core/ports/versions.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { BROADCAST_PROTOCOL, directTopic, packBroadcast, unpackBroadcast } from './broadcast.ts';
 import type { StreamOpener } from './gossip-streams.ts';
@@ -104,9 +103,7 @@ declare module '@chainsafe/libp2p-gossipsub' {
   }
 }
 
-export interface GossipDeps {
-  readonly log: Log;
-  readonly metrics: Metrics;
+export interface GossipDeps extends Pick<World, 'log' | 'metrics'> {
   readonly streams: Pick<Streams, 'handle'>;
   /** Sends a request of `BROADCAST_PROTOCOL` to all PoPs and returns their number, or to none. */
   readonly broadcast: (request: Uint8Array) => number;

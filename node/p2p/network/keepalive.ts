@@ -1,8 +1,7 @@
 import type { PopId } from '../../../protocol/core/ids.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Peers } from '../../../protocol/core/ports/peers.ts';
-import type { Random } from '../../../protocol/core/ports/random.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { AGREEING, RoundTrips } from './round-trips.ts';
 
 /** Interval between pings to one peer, real ms. */
@@ -18,9 +17,7 @@ const FIRST_PAUSE_MS = 200;
 /** Timer delay that indicates a blocked event loop, ms. Silence is then not the peer's fault. */
 const LATE_MS = 1_000;
 
-export interface KeepAliveDeps {
-  readonly clock: Clock;
-  readonly random: Random;
+export interface KeepAliveDeps extends Pick<World, 'clock' | 'random'> {
   readonly connected: () => readonly PopId[];
   readonly ping: (peer: PopId, deadlineMs: number) => Promise<unknown>;
   /** Returns when the peer last sent data on a request stream, monotonic ms. */

@@ -1,8 +1,6 @@
 import type { Connection, Libp2p, Stream } from '@libp2p/interface';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type {
   ByteStreams,
   CallHandler,
@@ -10,6 +8,7 @@ import type {
   Negotiation,
   StreamProtocol,
 } from '../../../protocol/core/ports/streams.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { CallSlots } from './call-slots.ts';
 import { StreamClient } from './stream-client.ts';
 import { serveStream } from './stream-server.ts';
@@ -17,9 +16,7 @@ import { serveStream } from './stream-server.ts';
 /** Maximum streams per connection, protocol and direction. The second replaces a lost one. */
 const STREAMS_PER_CONNECTION = 2;
 
-export interface RequestStreamsDeps {
-  readonly clock: Clock;
-  readonly metrics: Metrics;
+export interface RequestStreamsDeps extends Pick<World, 'clock' | 'metrics'> {
   /** Returns the connections on which admission is complete, oldest first. */
   readonly connectionsTo: (peer: PopId) => readonly Connection[];
   /** Tries to reach a known peer that is not connected. */

@@ -13,9 +13,7 @@ import {
   type StoreOptions,
 } from '../../../protocol/core/ports/blobs.ts';
 import { bytesOf, type Extent, type FileStamp, type Piece } from '../../../protocol/core/ports/extents.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
-import type { Random } from '../../../protocol/core/ports/random.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { preparePageCache } from '../../platform/page-cache.ts';
 import type { DiskSet } from '../disks/disk-set.ts';
 import type { DiskSpace } from '../disks/space.ts';
@@ -47,10 +45,7 @@ export interface BlobOptions {
   readonly encryptionKey?: Uint8Array;
 }
 
-export interface BlobDependencies {
-  readonly log: Log;
-  readonly metrics: Metrics;
-  readonly random: Random;
+export interface BlobDependencies extends Pick<World, 'log' | 'metrics' | 'random'> {
   /** Returns the utility by which blobs are evicted from memory. By default, all are equal. */
   readonly utilityOf?: (hash: BlobHash) => number;
   /** Called after a damaged or missing blob was removed from the table. */

@@ -4,8 +4,7 @@ import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import { Level } from 'level';
 import { PresageError } from '../../../protocol/core/errors.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { reasonOf, storeError } from './errors.ts';
 import { checkTable } from './table-file.ts';
 
@@ -19,10 +18,7 @@ export type LevelStore = Level<string, Uint8Array>;
 type Repairing = typeof Level & { repair(location: string): Promise<void> };
 type Compacting = LevelStore & { compactRange(start: string, end: string): Promise<void> };
 
-export interface LevelOptions {
-  readonly log: Log;
-  readonly metrics: Metrics;
-}
+export type LevelOptions = Pick<World, 'log' | 'metrics'>;
 
 export interface Opened {
   readonly store: LevelStore;

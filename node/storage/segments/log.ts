@@ -1,7 +1,5 @@
 import { coded, type PresageError } from '../../../protocol/core/errors.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { isHang } from '../disks/calls.ts';
 import { positionAt, SEGMENT_UNITS, segmentAt, UNIT, unitAt } from './format.ts';
 import { type IndexRow, ROW_BYTES_MAX } from './index-file.ts';
@@ -18,14 +16,11 @@ export const spaceFor = (entry: Buffer): number => entry.length + ROW_BYTES_MAX;
 /** Whether a position is that of an entry which waits in memory. No file has the segment number 0. */
 export const isHeld = (position: number): boolean => segmentAt(position) === 0;
 
-export interface SegmentLogOptions extends SegmentHome {
+export interface SegmentLogOptions extends SegmentHome, Pick<World, 'clock' | 'log' | 'metrics'> {
   /** Number of the disk. */
   readonly number: number;
   /** Called for each write that fails. */
   readonly failed?: (error: PresageError) => void;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly metrics: Metrics;
 }
 
 /** Entries in the order in which they were appended, in segments. The oldest segment is always removed first. */

@@ -5,7 +5,7 @@ import type { ReplicatorStatus } from '../../../../actors/replication/replicator
 import type { WarmerStatus } from '../../../../actors/replication/warming/warmer.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import type { NetworkTrainer } from '../../../../forecasting/training/trainer.ts';
-import type { Clock, DemandClock } from '../../../../protocol/core/ports/clock.ts';
+import type { World } from '../../../../protocol/core/ports/world.ts';
 import { lacksOf, PROBLEMS, type Problem } from '../../../../protocol/core/problems.ts';
 import type { ClusterDocuments } from '../../../cluster/documents.ts';
 import type { Identity } from '../../../cluster/identity.ts';
@@ -38,11 +38,9 @@ export interface StatusHealth {
   };
 }
 
-interface Needs extends DrainNeeds, UnsharedNeeds {
+interface Needs extends DrainNeeds, UnsharedNeeds, Pick<World, 'clock' | 'demand'> {
   readonly actors: Pick<Actors, 'forecaster' | 'replicator' | 'warmer' | 'notices'>;
-  readonly clock: Clock;
   readonly config: Pick<Config, 'storage' | 'mirror' | 'memory'>;
-  readonly demand: DemandClock;
   readonly edge: Pick<Edge, 'listeners' | 'responses' | 'core'>;
   readonly identity: Identity;
   readonly metrics: Pick<MetricsRegistry, 'errors' | 'limits' | 'value'>;

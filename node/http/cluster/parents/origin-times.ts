@@ -2,10 +2,9 @@ import { PeerSync } from '../../../../actors/kernel/peer-sync.ts';
 import { type Steps, wait } from '../../../../actors/kernel/steps.ts';
 import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
 import type { PopId, SiteId } from '../../../../protocol/core/ids.ts';
-import type { Clock } from '../../../../protocol/core/ports/clock.ts';
-import type { Log } from '../../../../protocol/core/ports/log.ts';
 import type { Peers } from '../../../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../../../protocol/core/ports/streams.ts';
+import type { World } from '../../../../protocol/core/ports/world.ts';
 import type { FetchTimes } from '../../../../protocol/placement/fetch-times.ts';
 import { isNear } from '../../../../protocol/placement/miss-cost.ts';
 import { equalWithinMs } from '../../../../protocol/placement/parents.ts';
@@ -23,14 +22,12 @@ import type { Sites } from '../../../../protocol/sites/sites.ts';
 export const PERIOD_MS = 300_000;
 const DEADLINE_MS = 5_000;
 
-export interface OriginTimesDeps {
+export interface OriginTimesDeps extends Pick<World, 'clock' | 'log'> {
   readonly streams: Streams;
   readonly peers: Peers;
   readonly audience: Audience;
   readonly sites: Pick<Sites, 'ofId'>;
   readonly fetchTimes: FetchTimes;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
 interface SiteTimes {
