@@ -54,11 +54,6 @@ export class ClassProfiles {
     this.#strengthMs = this.#fitted(pairs, now);
   }
 
-  /** Age at which a series has as much weight as its class, ms. */
-  get strengthMs(): number {
-    return this.#strengthMs;
-  }
-
   /** Mean requests per ms in the class of a pair. */
   rate(resource: Pick<ResourceDemand, 'site' | 'kind' | 'group'>, region: RegionId): number {
     const [all = '', ...narrower] = classesOf(resource, region);

@@ -244,10 +244,6 @@ export class BurstDetector {
     return 'rise';
   }
 
-  forget(key: string): void {
-    this.#states.delete(key);
-  }
-
   /** The requests per ms that are expected without a burst. */
   #usualRate(state: KeyState, forecast: number): number {
     const { leastRate, usualMs } = this.#options;

@@ -1,4 +1,3 @@
-import { NO_CHARTER } from '../../protocol/cluster/charter/terms.ts';
 import { type Founder, verifyFounders } from '../../protocol/cluster/membership/founders.ts';
 import type { Genesis } from '../../protocol/cluster/membership/genesis.ts';
 import { codeOf } from '../../protocol/core/errors.ts';
@@ -126,7 +125,7 @@ export class Founders {
     if (!trust) return undefined;
     const founders: readonly Founder[] = verifyFounders(signed, trust.operatorKey, trust.genesis);
     this.#signed = signed;
-    this.#cluster = { genesis: trust.genesis, operatorKey: trust.operatorKey, founders, terms: NO_CHARTER };
+    this.#cluster = { genesis: trust.genesis, operatorKey: trust.operatorKey, founders };
     return this.#cluster;
   }
 }

@@ -3,7 +3,6 @@ import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ConsensusMembership } from '../../actors/supervision/parts.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
-import { type CharterTerms, NO_CHARTER } from '../../protocol/cluster/charter/terms.ts';
 import {
   inspectCertificate,
   issueCertificate,
@@ -55,8 +54,6 @@ export interface ClusterGenesis {
   readonly founders: readonly Founder[];
   /** Undefined for the generation of the founders. */
   readonly generation?: LaterGeneration;
-  /** Based on `NO_CHARTER`. PoPs may start with different charter files, so even the first charter is decided. */
-  readonly terms: CharterTerms;
 }
 
 /** Returns the name in the certificate of a PoP, or `config.name` of a standalone PoP. Throws like `loadIdentity`. */
@@ -103,7 +100,6 @@ export async function loadIdentity(config: Config, now: number): Promise<Identit
       genesis,
       operatorKey,
       founders: membership.founders.list,
-      terms: NO_CHARTER,
     },
   };
 }
@@ -157,7 +153,6 @@ async function standaloneIdentity(config: Config, now: number): Promise<Identity
       genesis,
       operatorKey,
       founders: [founder],
-      terms: { ...NO_CHARTER, epochMs: charter.epochMs },
     },
   };
 }

@@ -1,4 +1,3 @@
-import { NO_CHARTER } from '../../protocol/cluster/charter/terms.ts';
 import type { Genesis } from '../../protocol/cluster/membership/genesis.ts';
 import {
   FIRST_GENERATION,
@@ -105,7 +104,7 @@ export class Members implements Gated {
     if (!trust || !list) return founders.cluster();
     const { genesis, operatorKey } = trust;
     const generation = { ...list.generation, retired: list.retired.map(({ pop }) => pop) };
-    return { genesis, operatorKey, founders: list.members, terms: NO_CHARTER, generation };
+    return { genesis, operatorKey, founders: list.members, generation };
   }
 
   /** Calls `changed` when a list takes effect, and when `cluster` changes. */

@@ -5,10 +5,6 @@
 export class BriefMap<K, V> {
   readonly #boxes = new Map<K, { value: V | undefined }>();
 
-  get size(): number {
-    return this.#boxes.size;
-  }
-
   get(key: K): V | undefined {
     return this.#boxes.get(key)?.value;
   }

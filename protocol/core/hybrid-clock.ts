@@ -17,13 +17,11 @@ const MAX_COUNTER = 2 ** 32 - 1;
  */
 export class HybridClock {
   readonly pop: PopId;
-  readonly #maxDriftMs: number;
   #time = 0;
   #counter = 0;
 
-  constructor(pop: PopId, options: { readonly maxDriftMs?: number } = {}) {
+  constructor(pop: PopId) {
     this.pop = pop;
-    this.#maxDriftMs = options.maxDriftMs ?? MAX_DRIFT_MS;
   }
 
   /** Returns a new timestamp, later than all earlier ones. `wallMs` is Unix time, ms. */
@@ -38,12 +36,12 @@ export class HybridClock {
 
   /** Follows a wall clock that has been set back, so that its timestamps order first versions again. See `stampAfter`. */
   setBack(wallMs: number): void {
-    if (this.#time > wallMs + this.#maxDriftMs) this.#time = Math.floor(wallMs);
+    if (this.#time > wallMs + MAX_DRIFT_MS) this.#time = Math.floor(wallMs);
   }
 
   /** Whether a timestamp is so far in the future that its clock must be wrong. */
   tooFarAhead(stamp: Stamp, wallMs: number): boolean {
-    return stamp.time > wallMs + this.#maxDriftMs;
+    return stamp.time > wallMs + MAX_DRIFT_MS;
   }
 
   /** Advances this clock to a received timestamp. Throws `CLOCK_SKEW` if that is too far in the future. */

@@ -19,20 +19,10 @@ export class SpaceSaving<V> {
   readonly #createData: () => V;
   readonly #heap: Counted<V>[] = [];
   readonly #position = new Map<string, number>();
-  #total = 0;
 
   constructor(capacity: number, createData: () => V) {
     this.capacity = Math.max(1, Math.trunc(capacity));
     this.#createData = createData;
-  }
-
-  /** Total weight of all keys, including those that were evicted. */
-  get total(): number {
-    return this.#total;
-  }
-
-  get size(): number {
-    return this.#heap.length;
   }
 
   /**
@@ -40,7 +30,6 @@ export class SpaceSaving<V> {
    * count.
    */
   add(key: string, weight = 1): Counted<V> {
-    this.#total += weight;
     const at = this.#position.get(key);
     if (at !== undefined) {
       const entry = this.#at(at);
@@ -64,11 +53,6 @@ export class SpaceSaving<V> {
     return entry;
   }
 
-  get(key: string): Counted<V> | undefined {
-    const at = this.#position.get(key);
-    return at === undefined ? undefined : this.#heap[at];
-  }
-
   /** All entries, highest count first, then by key. */
   entries(): Counted<V>[] {
     return [...this.#heap].sort((a, b) => b.count - a.count || (a.key < b.key ? -1 : a.key > b.key ? 1 : 0));
@@ -77,7 +61,6 @@ export class SpaceSaving<V> {
   clear(): void {
     this.#heap.length = 0;
     this.#position.clear();
-    this.#total = 0;
   }
 
   /** Entry at a position of the heap, whose root has the lowest count. */

@@ -28,7 +28,6 @@ import { fileKindOf, KINDS } from '../sites/file-types.ts';
  * `drain` (set by the operator) and `sick` (failed health checks) accept no new replicas. Messages contain the index.
  */
 export const POP_STATES = ['up', 'drain', 'sick'] as const;
-export type PopState = (typeof POP_STATES)[number];
 
 const UINT32 = 0xffffffff;
 

@@ -27,6 +27,7 @@ const decimals = (length: number) =>
   );
 const size = fitted(uint(), Math.ceil);
 
+/** The requests for a resource in the whole cluster, as one PoP has counted them. */
 const countedDemand = record({
   key16,
   size,
@@ -35,8 +36,6 @@ const countedDemand = record({
   /** The `DecayingCounts` at that request. */
   counts: decimals(SPEEDS),
 });
-/** The requests for a resource in the whole cluster, as one PoP has counted them. */
-export type CountedDemand = Value<typeof countedDemand>;
 
 const learnedDemand = record({
   /** See `RateWeights`. With the initial weights, a PoP without requests of its own would expect far too few. */

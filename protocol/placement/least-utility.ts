@@ -41,10 +41,6 @@ export class EvictableMap<Key, Value> {
     return this.#slots.get(key)?.value;
   }
 
-  values(): Value[] {
-    return this.#list.map(({ value }) => value);
-  }
-
   set(key: Key, value: Value): void {
     this.delete(key);
     const slot = { value, index: this.#list.length };

@@ -24,7 +24,6 @@ interface End {
   readonly status: number;
   /** For people. */
   readonly result: string;
-  readonly hops: number;
   /** Set if the last redirect leaves the sites. */
   readonly foreignHost?: string | undefined;
   /** Set if the origin has answered. */
@@ -128,7 +127,7 @@ export class OriginHarms {
       const request = originRequestOf(treatment, play, this.#names);
       // The change redirects a URL that must not be fetched. Its new target can still be tried.
       if (request && hops === 0 && sites === this.#before && !play.isShareable && play.target !== '/')
-        return { status: play.status, result: resultOf(treatment, play.status), hops };
+        return { status: play.status, result: resultOf(treatment, play.status) };
       const answer = request && (await this.#answers.of(request, attempt));
       const status = treatment.status ?? answer?.status;
       if (status === undefined) return undefined;
@@ -136,14 +135,14 @@ export class OriginHarms {
         answer && status >= 300 && status < 400 ? firstOf(answer.headers, 'location') : treatment.location;
       const own = answer ? printed(answer) : resultOf(treatment);
       const result = hops === 0 ? own : `${start}, and then ${own} at ${urlOf(play).replace(/\?.*/, '')}`;
-      if (location === undefined) return { status, result, hops, ...(answer && { answer }) };
+      if (location === undefined) return { status, result, ...(answer && { answer }) };
       start ||= own;
       const following = redirected(sites, play, location);
       const foreignHost = URL.parse(location, urlOf(play))?.host;
-      if (!following) return { status, result: `${start} to ${foreignHost}`, hops, foreignHost };
+      if (!following) return { status, result: `${start} to ${foreignHost}`, foreignHost };
       play = following;
     }
-    return { status: 508, result: 'a redirect loop', hops: HOPS_MAX };
+    return { status: 508, result: 'a redirect loop' };
   }
 }
 

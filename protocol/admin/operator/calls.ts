@@ -105,7 +105,6 @@ const membersReport = record({
   /** Names of the PoPs for whose upgrade its newest list waits. */
   lacking: rows(popName, SURVEYED_POPS),
 });
-export type MembersReport = Value<typeof membersReport>;
 
 /** Delivers a signed list of members. */
 export const MEMBERS_CALL = operatorCall({

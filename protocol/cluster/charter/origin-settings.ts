@@ -73,7 +73,6 @@ export const originAuth = v.strictObject({
   ),
   secret: v.exactOptional(secretName),
 });
-export type OriginAuth = v.InferOutput<typeof originAuth>;
 
 export const followedHost = matching(
   /^!?(?:[a-z0-9._*-]{1,253}|\[[\da-f:]{2,45}\])(?::\d{1,5})?$/,

@@ -5,7 +5,7 @@ import { encode } from '../../core/wire/codec.ts';
 import { record } from '../../core/wire/fields.ts';
 import { pack } from '../../core/wire/packing.ts';
 import { bytes, firstRows, sha256, text, uint } from '../../core/wire/schemas.ts';
-import { CERTIFICATE_BYTES, type Certificate, inspectCertificate, verifyCertificate } from './certificate.ts';
+import { CERTIFICATE_BYTES, type Certificate, inspectCertificate } from './certificate.ts';
 import { openEnvelope, readBody, signEnvelope } from './envelope.ts';
 import type { Genesis } from './genesis.ts';
 import { publicKeyOf, verifyBody } from './pop-key.ts';
@@ -73,19 +73,11 @@ export function signPeerRecord(
   return signEnvelope(KIND, encode(pack(KIND.schema, fields)), key);
 }
 
-/** Throws `ADMIT_CERTIFICATE` or `ADMIT_EXPIRED`. Without `now`, the dates of the certificate are ignored. */
-export function verifyPeerRecord(
-  signed: Uint8Array,
-  operatorKey: Uint8Array,
-  genesis: Genesis,
-  now?: number,
-): PeerRecord {
+/** Throws `ADMIT_CERTIFICATE`. The dates of the certificate are ignored. */
+export function verifyPeerRecord(signed: Uint8Array, operatorKey: Uint8Array, genesis: Genesis): PeerRecord {
   const { body, signature } = openEnvelope(KIND, signed);
   const { certificateBytes, fingerprint, served, ...fields } = readBody(KIND, body);
-  const certificate =
-    now === undefined
-      ? inspectCertificate(certificateBytes, operatorKey, genesis)
-      : verifyCertificate(certificateBytes, operatorKey, genesis, now);
+  const certificate = inspectCertificate(certificateBytes, operatorKey, genesis);
   if (!verifyBody(KIND.domain, body, signature, publicKeyOf(certificate.pop))) {
     throw new PresageError('ADMIT_CERTIFICATE', 'peer record: not signed by its PoP');
   }

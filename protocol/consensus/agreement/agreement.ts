@@ -72,11 +72,6 @@ export class Consensus {
     return this.#heights.voting;
   }
 
-  /** The highest round of a binary agreement at the active height, from 0. */
-  get round(): number {
-    return this.#heights.round;
-  }
-
   /** `now` is real, monotonic time in ms. */
   step(input: ConsensusInput, now: number): ConsensusEffect[] {
     const heights = this.#heights;

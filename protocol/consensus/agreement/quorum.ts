@@ -9,12 +9,10 @@ export interface Quorum {
   readonly maxFaulty: number;
   /** Number of members that can decide, q = ⌊(n+b)/2⌋ + 1. The usual 2b+1 is too low unless n = 3b+1. */
   readonly quorum: number;
-  /** Maximum number of crashed members, besides the Byzantine ones, with which the cluster still decides, c = n−b−q. */
-  readonly crashes: number;
 }
 
 export function quorumOf(size: number): Quorum {
   const maxFaulty = Math.floor((size - 1) / 3);
   const quorum = Math.floor((size + maxFaulty) / 2) + 1;
-  return { size, maxFaulty, quorum, crashes: size - maxFaulty - quorum };
+  return { size, maxFaulty, quorum };
 }

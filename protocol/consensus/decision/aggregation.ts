@@ -38,10 +38,6 @@ export class TrimmedMedian {
     this.#insert({ value, weight, slot });
   }
 
-  get count(): number {
-    return this.#values.length;
-  }
-
   clear(): void {
     this.#values.length = 0;
   }

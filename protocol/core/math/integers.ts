@@ -18,12 +18,6 @@ export function product(a: number, b: number): number {
 /** `⌊a ÷ b⌋` of non-negative integers, b > 0. */
 export const quotient = (a: number, b: number): number => Math.floor(a / b);
 
-/** `⌊a · b ÷ c⌋`. Throws `INTERNAL` if the product is not exact. */
-export const scaled = (a: number, b: number, c: number): number => quotient(product(a, b), c);
-
-export const within = (value: number, [low, high]: readonly [number, number]): number =>
-  Math.max(low, Math.min(high, value));
-
 /** Compares ids and names, which are ASCII, by their bytes. */
 export const byBytes = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0);
 

@@ -151,7 +151,6 @@ const archiveCall = record({
   /** The series whose next batches the caller wants. */
   wanted: orUndefined(seriesId),
 });
-export type ArchiveCall = Value<typeof archiveCall>;
 
 const archiveReply = record({ progress, batches: rows(signedBatch, REPLY_BATCHES) });
 export type ArchiveReply = Value<typeof archiveReply>;

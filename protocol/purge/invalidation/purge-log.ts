@@ -14,14 +14,13 @@ export const MAX_LISTED = 1_000;
 export const MAX_LISTED_BYTES = 1 << 20;
 const MAX_POPS = 4_096;
 
+/** The state of a purge at one PoP. */
 const receipt = record({
   pop: popId,
   acknowledged: v.boolean(),
   /** Time from the purge to the acknowledgment, real ms. Null if the PoP caught up later. */
   afterMs: v.nullable(uint()),
 });
-/** The state of a purge at one PoP. */
-export type Receipt = Value<typeof receipt>;
 
 const loggedPurge = record({
   /** Unix ms. */

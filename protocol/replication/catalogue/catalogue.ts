@@ -72,7 +72,6 @@ export interface CatalogueOptions extends ValidityOptions {
   readonly random: Random;
   /** Maximum number of resources whose demand is counted for `utility`. */
   readonly trackedResources: number;
-  readonly maxVersions?: number;
 }
 
 /** Number of known versions below which every response is announced to the peers. */
@@ -132,7 +131,7 @@ export class Catalogue {
       options.estimates,
     );
     this.kept = new KeptReplicas(budgetBytes, entries.capacity);
-    this.versions = new Versions((id) => this.inventory.find(id) !== undefined, options.maxVersions);
+    this.versions = new Versions((id) => this.inventory.find(id) !== undefined);
     this.retained = new RetainedSlices(options.purges);
     this.validity = new ReplicaValidity(options, this.versions);
     this.log = new HoldingsLog(options.incarnation, (id) => this.#row(id));

@@ -24,10 +24,6 @@ export class KeptReplicas {
     return { bytes: this.#bytesMax - this.#bytes, replicas: this.#countMax - this.#replicas.size };
   }
 
-  has(id: VariantId): boolean {
-    return this.#replicas.has(id);
-  }
-
   /** Whether a replica with this tag is kept; see `tagOf`. */
   hasTag(tag: number): boolean {
     return this.#tags.has(tag);

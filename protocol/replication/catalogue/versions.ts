@@ -67,13 +67,11 @@ export type VersionCheck = 'first' | 'same' | 'new' | 'flapping';
 /** The newest known version of each variant, held here or elsewhere. */
 export class Versions {
   readonly #entries = new Map<VariantId, Entry>();
-  readonly #max: number;
   readonly #isHeld: (id: VariantId) => boolean;
 
   /** `isHeld`: whether a replica of the variant is stored here. */
-  constructor(isHeld: (id: VariantId) => boolean, max = MAX_VERSIONS) {
+  constructor(isHeld: (id: VariantId) => boolean) {
     this.#isHeld = isHeld;
-    this.#max = max;
   }
 
   get size(): number {
@@ -82,10 +80,6 @@ export class Versions {
 
   get(id: VariantId): Version | undefined {
     return this.#entries.get(id)?.version;
-  }
-
-  entries(): Iterable<[VariantId, Version]> {
-    return [...this.#entries].map(([id, { version }]): [VariantId, Version] => [id, version]);
   }
 
   /**
@@ -132,7 +126,7 @@ export class Versions {
   trim(scan: number): VariantId[] {
     const dropped: VariantId[] = [];
     let scanned = 0;
-    while (this.#entries.size > this.#max && scanned < scan) {
+    while (this.#entries.size > MAX_VERSIONS && scanned < scan) {
       const first = this.#entries.entries().next().value;
       if (!first) break;
       const [id, entry] = first;

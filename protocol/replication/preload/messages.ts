@@ -52,7 +52,6 @@ const preloadSync = record({
   id: orUndefined(id),
   preloads: rows(preloadRow, PRELOADS_MAX),
 });
-export type PreloadSync = Value<typeof preloadSync>;
 
 /** The preloads of a PoP, and what it can take on. */
 export interface PreloadPopReport {

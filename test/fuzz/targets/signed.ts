@@ -188,7 +188,7 @@ export const signedTargets: readonly Target[] = [
     name: 'peer-card',
     shape,
     seeds: [card],
-    run: (sealed) => verifyPeerRecord(sealed, operatorKey, genesis, START).addresses.length,
+    run: (sealed) => verifyPeerRecord(sealed, operatorKey, genesis).addresses.length,
   },
   {
     name: 'charter',

@@ -20,15 +20,15 @@ test('SpaceSaving never underestimates, and overestimates by at most N / m', () 
         truth.set(key, (truth.get(key) ?? 0) + weight);
       }
       const total = offers.reduce((sum, [, weight]) => sum + weight, 0);
-      expect(sketch.total).toBe(total);
-      expect(sketch.size).toBe(Math.min(capacity, truth.size));
+      const keys = Array.from(sketch.entries(), ({ key }) => key);
+      expect(keys.length).toBe(Math.min(capacity, truth.size));
       for (const { key, count, error } of sketch.entries()) {
         const exact = truth.get(key) ?? 0;
         expect(count).toBeGreaterThanOrEqual(exact);
         expect(count - error).toBeLessThanOrEqual(exact);
         expect(error).toBeLessThanOrEqual(total / capacity);
       }
-      for (const [key, exact] of truth) if (exact > total / capacity) expect(sketch.get(key)).toBeDefined();
+      for (const [key, exact] of truth) if (exact > total / capacity) expect(keys).toContain(key);
     }),
   );
 });

@@ -10,7 +10,6 @@ import { demandClock } from '../../../node/platform/clock.ts';
 import { DiskSet } from '../../../node/storage/disks/disk-set.ts';
 import type { KnownPeers } from '../../../node/storage/known-peers.ts';
 import type { SignedCharter } from '../../../protocol/cluster/charter/document.ts';
-import { NO_CHARTER } from '../../../protocol/cluster/charter/terms.ts';
 import type { Certificate } from '../../../protocol/cluster/membership/certificate.ts';
 import type { Founder } from '../../../protocol/cluster/membership/founders.ts';
 import type { Cluster, Genesis } from '../../../protocol/cluster/membership/genesis.ts';
@@ -342,6 +341,6 @@ function identityOf({
       ...(members && { members }),
       warnings: [],
     },
-    cluster: founders && { genesis, operatorKey, founders, terms: NO_CHARTER },
+    cluster: founders && { genesis, operatorKey, founders },
   };
 }

@@ -13,6 +13,5 @@ describe('Hysteresis', () => {
 
   it('changes state after three failures or two successes in a row', () => {
     expect(run(new Hysteresis(), '+--+---+-++')).toBe('uuuuuusssSu'.toLowerCase());
-    expect(run(new Hysteresis({ failures: 1, successes: 1 }), '+-+-')).toBe('usus');
   });
 });

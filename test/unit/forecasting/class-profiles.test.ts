@@ -70,9 +70,8 @@ describe('ClassProfiles', () => {
     expect(unknown).toBeGreaterThan(rate(1, 1));
     expect(unknown).toBeLessThan(rate(2, 7));
     expect(rate(9, 99, us)).toBeCloseTo(unknown, 0);
-    expect(profiles.strengthMs).toBeGreaterThan(0);
     const prior = profiles.prior({ site: 's' as SiteId, kind: 2, group: 7 }, eu);
-    expect(prior.overMs).toBe(profiles.strengthMs);
+    expect(prior.overMs).toBeGreaterThan(0);
     expect((prior.requests * HOUR) / prior.overMs).toBeCloseTo(rate(2, 7));
   });
 

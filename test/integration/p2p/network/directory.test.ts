@@ -21,8 +21,7 @@ function start(now: number, fingerprint: string) {
     version: '1.2.3',
     transfer: { fingerprint: fingerprint.repeat(32), addresses: [] },
   });
-  const own = () =>
-    verifyPeerRecord(directory.exchange(false).records[0]!, operatorKey, operator.genesis, now);
+  const own = () => verifyPeerRecord(directory.exchange(false).records[0]!, operatorKey, operator.genesis);
   return { directory, own };
 }
 

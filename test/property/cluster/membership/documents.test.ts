@@ -70,7 +70,7 @@ const documents: [string, Uint8Array, (bytes: Uint8Array) => unknown][] = [
       },
       popKey,
     ),
-    (bytes) => verifyPeerRecord(bytes, operatorKey, genesis, NOW),
+    (bytes) => verifyPeerRecord(bytes, operatorKey, genesis),
   ],
   [
     'revocations',

@@ -139,18 +139,14 @@ describe('Signed peer record', () => {
   };
   it('carries certificate, addresses and the transfer port, signed by the PoP itself', () => {
     const record = signPeerRecord(certificate, 7, places, popKey);
-    const { certificateBytes, ...rest } = verifyPeerRecord(record, cluster.operatorKey, genesis, NOW);
+    const { certificateBytes, ...rest } = verifyPeerRecord(record, cluster.operatorKey, genesis);
     expect(rest).toEqual({ certificate: fields, sequence: 7, ...places });
     expect(Buffer.compare(certificateBytes, certificate)).toBe(0);
   });
-  it('fails verification with another signer or an expired certificate', () => {
+  it('fails verification with another signer', () => {
     const forged = signPeerRecord(certificate, 7, places, key());
-    expect(thrown(() => verifyPeerRecord(forged, cluster.operatorKey, genesis, NOW))).toEqual(
+    expect(thrown(() => verifyPeerRecord(forged, cluster.operatorKey, genesis))).toEqual(
       code('ADMIT_CERTIFICATE'),
-    );
-    const record = signPeerRecord(certificate, 7, places, popKey);
-    expect(thrown(() => verifyPeerRecord(record, cluster.operatorKey, genesis, NOW + 1000))).toEqual(
-      code('ADMIT_EXPIRED'),
     );
   });
   it.each([

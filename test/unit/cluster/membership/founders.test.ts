@@ -187,7 +187,7 @@ describe('Founders file', () => {
       configOf({ ...flags, 'cluster-founders': 'founders.pem' }),
       Date.now() + years,
     );
-    const state = genesisState(cluster!.genesis, cluster!.founders, cluster!.terms);
+    const state = genesisState(cluster!.genesis, cluster!.founders);
     expect(state.members.map(({ name }) => name).sort()).toEqual(['a', 'b']);
     expect(state.members.some(({ pop }) => pop === self)).toBe(true);
     await writeFile(at('founders.pem'), 'no list');
@@ -213,10 +213,9 @@ describe('Founders file', () => {
     const first = await loadIdentity(configOf({ name: 'Desk', region: 'eu' }), NOW);
     const again = await loadIdentity(configOf({ name: 'Desk', region: 'us' }), NOW + 1);
     expect(again.cluster?.genesis).toBe(first.cluster?.genesis);
-    const { genesis: own, founders, terms } = again.cluster!;
-    const [member, ...others] = genesisState(own, founders, terms).members;
+    const { genesis: own, founders } = again.cluster!;
+    const [member, ...others] = genesisState(own, founders).members;
     expect(member).toMatchObject({ pop: first.self, name: 'desk', region: 'us', notBefore: NOW + 1 });
     expect(others).toEqual([]);
-    expect(terms.epochMs).toBe(again.charter.epochMs);
   });
 });

@@ -21,10 +21,10 @@ describe('quorumOf', () => {
 
   it('makes two quorums share an honest PoP, and leaves enough honest ones to decide, at every size', () => {
     for (let size = 1; size <= 512; size += 1) {
-      const { maxFaulty, quorum, crashes } = quorumOf(size);
+      const { maxFaulty, quorum } = quorumOf(size);
       expect(2 * quorum - size).toBeGreaterThan(maxFaulty);
       expect(quorum).toBeGreaterThan(2 * maxFaulty);
-      expect(crashes).toBeGreaterThanOrEqual(0);
+      expect(size - maxFaulty).toBeGreaterThanOrEqual(quorum);
     }
   });
 });

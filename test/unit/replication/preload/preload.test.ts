@@ -167,18 +167,8 @@ describe('Kept replicas', () => {
       false,
     ]);
     kept.clear('v1');
-    expect([kept.has(a), kept.hasTag(0xaaaaaaaa), kept.bytesOf('v2'), kept.room.bytes]).toEqual([
-      true,
-      true,
-      200,
-      100,
-    ]);
+    expect([kept.hasTag(0xaaaaaaaa), kept.bytesOf('v2'), kept.room.bytes]).toEqual([true, 200, 100]);
     kept.remove('v2', a);
-    expect([kept.has(a), kept.hasTag(0xaaaaaaaa), kept.bytesOf('v2'), kept.room.bytes]).toEqual([
-      false,
-      false,
-      0,
-      300,
-    ]);
+    expect([kept.hasTag(0xaaaaaaaa), kept.bytesOf('v2'), kept.room.bytes]).toEqual([false, 0, 300]);
   });
 });
