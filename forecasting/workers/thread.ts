@@ -19,17 +19,6 @@ export type Remote<T> = {
     : never;
 };
 
-/** Wraps an object of this thread in the same interface, for tests with virtual time. */
-export function inProcess<T extends object>(object: T): Remote<T> {
-  return new Proxy(Object.create(null) as Remote<T>, {
-    get: (_, name) => {
-      if (name === 'then') return undefined;
-      const method = object[name as keyof T] as (...args: unknown[]) => unknown;
-      return async (...args: unknown[]) => method.apply(object, args);
-    },
-  });
-}
-
 /** A worker thread with the object that it exposes. */
 export interface Thread<T> {
   /** When the thread exits, calls in progress and all later ones throw `WORKER_FAILED`. */

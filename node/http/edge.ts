@@ -4,7 +4,6 @@ import type { KnownUrls } from '../../protocol/admin/rehearsal/known-urls.ts';
 import type { SiteId } from '../../protocol/core/ids.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
 import type { ListenerSpec } from '../config/listeners.ts';
-import type { Endpoint } from '../config/units.ts';
 import type { ReplicaServer } from '../p2p/replication/server.ts';
 import { clientCountries } from '../platform/geoip.ts';
 import type { ChallengeResponse } from './admission/acme-challenge.ts';
@@ -41,7 +40,6 @@ import { OriginProxy } from './proxy/proxy.ts';
 import { Reports, type RequestObservers } from './reports.ts';
 import { handle, type OnAdmitted, type Parts, receive, replaced, replyToChild } from './request-path.ts';
 import type { SeenRequests } from './tap/sinks.ts';
-import type { EdgeTls } from './tls/certificates.ts';
 import type { SiteObserver } from './witness.ts';
 
 /** Maximum number of aborted responses that are named in the log. */
@@ -67,7 +65,7 @@ export interface EdgeCore {
  *
  * @example
  * const edge = new Edge(edgeOptions(config, 'fra1'), { index, blobs, site, fill, origin, … });
- * await edge.listen('::', 8080);
+ * edge.servesOn(await edge.listeners.apply(plan));
  */
 export class Edge {
   /** Tells probes why this PoP should get no new clients. */
@@ -207,15 +205,6 @@ export class Edge {
   /** Serves one request from any kind of connection. */
   readonly handle = (message: HttpRequest, response: HttpResponse, onAdmitted?: OnAdmitted): void =>
     handle(this.#parts, { message, response }, onAdmitted);
-
-  /** Adds one TCP listener. `tls` replaces the certificates of all listeners. Port 0 selects a free port. */
-  async listen(host: string, port: number, tls?: EdgeTls): Promise<Endpoint> {
-    const { plan } = this.listeners;
-    const listeners = [...plan.listeners, { host, port, secure: tls !== undefined }];
-    const bound = await this.listeners.apply({ listeners, tls: tls ?? plan.tls });
-    this.servesOn(bound);
-    return bound.at(-1) as Endpoint;
-  }
 
   /**
    * Reports the open listeners. They determine the port in redirects, and the scheme of the first background requests.

@@ -14,6 +14,7 @@ import type { Clock, DemandClock } from '../../protocol/core/ports/clock.ts';
 import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { FetchTimes } from '../../protocol/placement/fetch-times.ts';
 import { openListedBlobs } from './blob-store.ts';
+import { listenOn } from './listen.ts';
 import { MemoryIndex } from './memory-index.ts';
 import { CountingMetrics, silentLog } from './step-clock.ts';
 import { virtualMarkers } from './virtual-markers.ts';
@@ -139,7 +140,7 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
     const options = { threads: setting.threads, keepsHeads: false, copyBytes: 1 << 20, unsentBytes: 1 << 20 };
     edge.listeners = (await HttpThreads.start(options, edge.core, index)) ?? edge.listeners;
   }
-  const { port } = await edge.listen('127.0.0.1', 0);
+  const { port } = await listenOn(edge);
   return {
     edge,
     url: `http://127.0.0.1:${port}`,

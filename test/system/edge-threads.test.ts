@@ -13,6 +13,7 @@ import { ONE } from '../integration/http/certificates.ts';
 import { type OriginUnderTest, startOrigin } from '../integration/http/origin.ts';
 import { ntlmOrigin, visitor } from '../integration/http/origins/ntlm.ts';
 import { type EdgeUnderTest, realClock, startEdge } from '../support/edge-under-test.ts';
+import { listenOn } from '../support/listen.ts';
 import { connectToEachThread, get } from '../support/thread-clients.ts';
 
 const PER_CLIENT = 64;
@@ -57,7 +58,7 @@ describe.skipIf(process.platform !== 'linux')('An edge with two threads', () => 
     process.on('worker', (worker) => workers.push(worker));
     origin = await startOrigin(() => undefined);
     under = await startEdge({ origin: origin.url, threads: 2, options: { maxConnections: 8 * PER_CLIENT } });
-    ({ port: securePort } = await under.edge.listen('127.0.0.1', 0, ONE));
+    ({ port: securePort } = await listenOn(under.edge, ONE));
   });
   beforeEach(async () => {
     origin.handler = ({ headers }, response) =>

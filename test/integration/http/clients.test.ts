@@ -5,6 +5,7 @@ import { Agent, request } from 'undici';
 import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
+import { listenOn } from '../../support/listen.ts';
 import { installed } from '../../support/programs.ts';
 import { ONE } from './certificates.ts';
 import { startChromium } from './chromium.ts';
@@ -46,7 +47,7 @@ beforeEach(async () => {
     }
   });
   under = await startEdge({ origin: origin.url });
-  secure = `https://127.0.0.1:${(await under.edge.listen('127.0.0.1', 0, ONE)).port}`;
+  secure = `https://127.0.0.1:${(await listenOn(under.edge, ONE)).port}`;
 });
 afterEach(async () => {
   await under.close();

@@ -11,6 +11,7 @@ import { isCached } from '../../../node/platform/page-cache.ts';
 import { HEADER_BYTES } from '../../../node/storage/blobs/format.ts';
 import { blobHashOf, CHUNK_BYTES, chunkHashOf } from '../../../protocol/core/ports/blobs.ts';
 import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
+import { listenOn } from '../../support/listen.ts';
 import { ONE } from './certificates.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
@@ -47,7 +48,7 @@ export class ExtentRig {
       response.end(NOISE.subarray(start, start + size));
     });
     const under = await startEdge({ origin: origin.url, threads });
-    return new ExtentRig(origin, under, (await under.edge.listen('127.0.0.1', 0, ONE)).port);
+    return new ExtentRig(origin, under, (await listenOn(under.edge, ONE)).port);
   }
 
   /** Returns a new file once it is stored for a kind of connection. */

@@ -7,6 +7,7 @@ import { expect, it } from 'vitest';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { startEdge } from '../../support/edge-under-test.ts';
 import { garbageFrames, httpGarbage } from '../../support/http-garbage.ts';
+import { listenOn } from '../../support/listen.ts';
 import { SEED } from '../../support/seed.ts';
 import { ONE } from './certificates.ts';
 import { startOrigin } from './origin.ts';
@@ -31,7 +32,7 @@ it('serves valid requests correctly during a flood of malformed input', async ()
     response.writeHead(200, { 'cache-control': control, etag, 'x-path': path }).end(bodyOf(path));
   });
   const under = await startEdge({ origin: origin.url });
-  const listener = await under.edge.listen('127.0.0.1', 0, ONE);
+  const listener = await listenOn(under.edge, ONE);
   const rejections: unknown[] = [];
   const note = (error: unknown) => rejections.push(error);
   process.on('unhandledRejection', note);
@@ -100,7 +101,7 @@ it('disconnects a rapid-reset attacker and keeps serving (CVE-2023-44487)', asyn
     response.writeHead(200, { 'cache-control': 'no-store', 'content-length': 2 }).end('ok');
   });
   const under = await startEdge({ origin: origin.url });
-  const listener = await under.edge.listen('127.0.0.1', 0, ONE);
+  const listener = await listenOn(under.edge, ONE);
   const socket = connectTls(h2Options(listener.port), () => socket.write(rapidResets(5_000)));
   socket.on('error', () => undefined);
   const received: Buffer[] = [];

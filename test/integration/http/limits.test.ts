@@ -7,6 +7,7 @@ import { StreamingBody } from '../../../node/http/fills/streaming-body.ts';
 import { MemoryMonitor } from '../../../node/platform/memory.ts';
 import { key16Of, type RegionId, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
+import { listenOn } from '../../support/listen.ts';
 import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
 import { hasLoopbackNetwork } from '../../support/system.ts';
 import { ONE } from './certificates.ts';
@@ -111,7 +112,7 @@ describe.runIf(hasLoopbackNetwork())('Abandoned requests', () => {
 
   it('cancels the origin request when an HTTP/2 stream is reset', async () => {
     await begin();
-    const { port } = await under.edge.listen('127.0.0.1', 0, ONE);
+    const { port } = await listenOn(under.edge, ONE);
     const session = connectH2(`https://127.0.0.1:${port}`, { rejectUnauthorized: false });
     const stream = session.request({ ':path': '/slow' });
     await eventually(() => open.size).toBe(1);
@@ -294,7 +295,7 @@ describe.runIf(hasLoopbackNetwork())('Schemes and fronts', () => {
   });
 
   it.each([
-    ['a TLS listener', () => under.edge.listen('127.0.0.1', 0, ONE)],
+    ['a TLS listener', () => listenOn(under.edge, ONE)],
     ['a TLS front', () => get('/a', FRONT, https)],
   ])('states https in fetches for other PoPs with %s', async (_, prepare) => {
     await begin({ options: { trusted: [FRONT] } });

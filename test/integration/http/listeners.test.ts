@@ -6,6 +6,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { Acceptors } from '../../../node/http/listeners/acceptors.ts';
 import { http } from '../../e2e/daemon.ts';
 import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
+import { listenOn } from '../../support/listen.ts';
 import { startOrigin } from './origin.ts';
 
 const hasIpv6 = Object.values(networkInterfaces()).some((all) =>
@@ -61,7 +62,7 @@ async function start(setting: Partial<EdgeSetting>) {
 describe('Listeners', () => {
   it('applies one connection limit to all listeners', async () => {
     const { edge, port } = await start({ options: { maxConnections: 8 } });
-    const other = await edge.listen('127.0.0.1', 0);
+    const other = await listenOn(edge);
     const idle = connect(port, '127.0.0.1');
     idle.write('OPTIONS * HTTP/1.1\r\nHost: a\r\n\r\n');
     await once(idle, 'data');

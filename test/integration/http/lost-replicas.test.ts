@@ -5,6 +5,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { variantOf } from '../../../node/http/semantics/vary.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
+import { listenOn } from '../../support/listen.ts';
 import { ONE } from './certificates.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
@@ -20,7 +21,7 @@ beforeEach(async () => {
     response.writeHead(200, { 'cache-control': 'no-store' }).end('from the origin');
   });
   under = await startEdge({ origin: origin.url });
-  const secure = `https://127.0.0.1:${(await under.edge.listen('127.0.0.1', 0, ONE)).port}`;
+  const secure = `https://127.0.0.1:${(await listenOn(under.edge, ONE)).port}`;
   clients = {
     'HTTP/1.1': new Client(under.url),
     'HTTP/1.1 over TLS': new Client(secure, { connect: { rejectUnauthorized: false }, allowH2: false }),

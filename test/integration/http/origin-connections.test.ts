@@ -15,6 +15,7 @@ import type { OriginOptions } from '../../../node/http/origins/options.ts';
 import type { OriginRequest } from '../../../node/http/origins/origin.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { realClock, startEdge } from '../../support/edge-under-test.ts';
+import { listenOn } from '../../support/listen.ts';
 import { selfSigned } from '../../support/self-signed.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 import { hasLoopbackNetwork } from '../../support/system.ts';
@@ -372,7 +373,7 @@ describe('Timeouts towards the origin', () => {
     // It also limits the TLS handshake, which is slow on a busy machine.
     const under = await startEdge({ origin: origin.url, options: { clientTimeoutMs: 2_000 } });
     closers.push(origin.close, under.close);
-    const session = connectH2(`https://127.0.0.1:${(await under.edge.listen('127.0.0.1', 0, ONE)).port}`, {
+    const session = connectH2(`https://127.0.0.1:${(await listenOn(under.edge, ONE)).port}`, {
       rejectUnauthorized: false,
     });
     closers.push(() => session.destroy());

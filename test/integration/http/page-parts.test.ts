@@ -4,6 +4,7 @@ import { createGzip } from 'node:zlib';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Part } from '../../../protocol/placement/replica-utility.ts';
 import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
+import { listenOn } from '../../support/listen.ts';
 import { ONE } from './certificates.ts';
 import { startOrigin } from './origin.ts';
 
@@ -45,7 +46,7 @@ async function start(setting: Partial<EdgeSetting> = {}, control = 'max-age=60')
     ...setting,
     site: { rules: RULES, ...setting.site },
   });
-  const { port } = await under.edge.listen('127.0.0.1', 0, ONE);
+  const { port } = await listenOn(under.edge, ONE);
   const session = connect(`https://127.0.0.1:${port}`, { rejectUnauthorized: false });
   onTestFinished(async () => {
     session.destroy();

@@ -9,6 +9,7 @@ import { Client } from 'undici';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { startOrigin } from '../../e2e/origin.ts';
 import { startEdge } from '../../support/edge-under-test.ts';
+import { listenOn } from '../../support/listen.ts';
 import { silentLog } from '../../support/step-clock.ts';
 import { ONE } from './certificates.ts';
 
@@ -27,7 +28,7 @@ async function start(protocol: (typeof PROTOCOLS)[number]) {
     deps: { log: { ...silentLog, warn: (_, fields) => warnings.push(fields) } },
   });
   onTestFinished(() => under.close().then(origin.close));
-  const { port } = await under.edge.listen('127.0.0.1', 0, ONE);
+  const { port } = await listenOn(under.edge, ONE);
   const secureUrl = `https://127.0.0.1:${port}`;
   const session =
     protocol === 'HTTP/2'

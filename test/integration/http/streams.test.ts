@@ -11,6 +11,7 @@ import { type AddressInfo, connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
+import { listenOn } from '../../support/listen.ts';
 import { StepClock } from '../../support/step-clock.ts';
 import { ONE } from './certificates.ts';
 
@@ -128,7 +129,7 @@ describe('Uploads', () => {
     'do not look complete if the HTTP/2 %s breaks off',
     async (part) => {
       const { edge, arrival } = await start();
-      const { port } = await edge.listen('127.0.0.1', 0, ONE);
+      const { port } = await listenOn(edge, ONE);
       const session = connectHttp2(`https://127.0.0.1:${port}`, { rejectUnauthorized: false }).on(
         'error',
         ignore,

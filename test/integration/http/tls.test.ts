@@ -10,6 +10,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { EdgeOptions } from '../../../node/http/cache/context.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
+import { listenOn } from '../../support/listen.ts';
 import { ONE, TWO } from './certificates.ts';
 import { type OriginUnderTest, rawExchange, startOrigin } from './origin.ts';
 
@@ -23,7 +24,7 @@ beforeEach(async () => {
     response.writeHead(200, { 'cache-control': 'max-age=60' }).end(proto);
   });
   under = await startEdge({ origin: origin.url });
-  listener = await under.edge.listen('127.0.0.1', 0, ONE);
+  listener = await listenOn(under.edge, ONE);
 });
 afterEach(async () => {
   await under.close();
@@ -120,7 +121,7 @@ describe('TLS connection limits', () => {
   let port: number;
   const start = async (options: Partial<EdgeOptions>) => {
     limited = await startEdge({ origin: origin.url, options });
-    port = (await limited.edge.listen('127.0.0.1', 0, ONE)).port;
+    port = (await listenOn(limited.edge, ONE)).port;
   };
   afterEach(() => limited.close());
   const closed = (socket: Socket) =>

@@ -4,6 +4,7 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
+import { listenOn } from '../../support/listen.ts';
 import { hasLoopbackNetwork } from '../../support/system.ts';
 import { ONE } from './certificates.ts';
 import { rawExchange } from './origin.ts';
@@ -39,7 +40,7 @@ async function start(responses: string[], setting: Partial<EdgeSetting> = {}) {
     ask(`GET ${target} HTTP/1.1\nHost: a\n${fields}Connection: close\n\n`);
   const stored = (target = '/') => expect.poll(() => get(target)).toContain('; hit; ttl');
   const overTls = async () => {
-    const { port } = await under.edge.listen('127.0.0.1', 0, ONE);
+    const { port } = await listenOn(under.edge, ONE);
     return connectTls({ port, host: '127.0.0.1', rejectUnauthorized: false, ALPNProtocols: ['http/1.1'] });
   };
   return { ...under, seen, sockets, ask, get, stored, overTls };

@@ -1,6 +1,7 @@
 import { connect as connect2 } from 'node:http2';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
+import { listenOn } from '../../support/listen.ts';
 import { ONE } from './certificates.ts';
 import { type OriginUnderTest, rawExchange, startOrigin } from './origin.ts';
 
@@ -65,7 +66,7 @@ describe('trailers', () => {
   });
 
   it('forwards trailers over HTTP/2', async () => {
-    const listener = await under.edge.listen('127.0.0.1', 0, ONE);
+    const listener = await listenOn(under.edge, ONE);
     const session = connect2(`https://127.0.0.1:${listener.port}`, { rejectUnauthorized: false });
     const stream = session.request({ ':path': '/a', ':authority': 'www.example' });
     let trailers: Record<string, unknown> = {};

@@ -24,6 +24,7 @@ import { SignatureVerifier } from '../../../protocol/replication/provenance/sign
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { audienceOf } from '../../support/audience.ts';
 import { HOSTILE_METADATA, type Metadata } from '../../support/hostile-metadata.ts';
+import { listenOn } from '../../support/listen.ts';
 import { signedWith } from '../../support/signatures.ts';
 import { virtualMarkers } from '../../support/virtual-markers.ts';
 import { keyOf, resource, SITE, secretOf } from '../../unit/purge/invalidation/pops.ts';
@@ -160,8 +161,8 @@ beforeAll(async () => {
         regionOf: () => 'home' as RegionId,
       },
     );
-    const plain = await edge.listen('127.0.0.1', 0);
-    const secure = await edge.listen('127.0.0.1', 0, ONE);
+    const plain = await listenOn(edge);
+    const secure = await listenOn(edge, ONE);
     const client = new Client(`http://127.0.0.1:${plain.port}`);
     const session = connect(`https://127.0.0.1:${secure.port}`, { rejectUnauthorized: false });
     session.on('error', () => undefined);

@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { DemandArchive } from '../../../actors/forecasts/archive.ts';
 import { Planner } from '../../../forecasting/planner/planner.ts';
-import { inProcess } from '../../../forecasting/workers/thread.ts';
 import { openLevel } from '../../../node/storage/level.ts';
 import { ACCURACY, HISTORY, LEARNED } from '../../../node/storage/storage.ts';
+import { inProcess } from '../../support/in-process.ts';
 import { PLANNER, steadyMinute } from '../../support/steady-demand.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 

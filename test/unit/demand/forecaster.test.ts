@@ -7,12 +7,12 @@ import {
 import { ActorSystem } from '../../../actors/kernel/system.ts';
 import type { AccuracyTally } from '../../../forecasting/demand/accuracy.ts';
 import { Planner } from '../../../forecasting/planner/planner.ts';
-import { inProcess } from '../../../forecasting/workers/thread.ts';
 import { previewCharter, standaloneNetwork } from '../../../node/cluster/standalone.ts';
 import { loadConfig } from '../../../node/config/config.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import type { Table } from '../../../protocol/core/ports/database.ts';
 import type { Summary } from '../../../protocol/demand/summary.ts';
+import { inProcess } from '../../support/in-process.ts';
 import { MAILBOX } from '../../support/mailbox.ts';
 import { CountingMetrics, StepClock, settled, silentLog } from '../../support/step-clock.ts';
 

@@ -9,6 +9,7 @@ import type { OriginOptions } from '../../../../node/http/origins/options.ts';
 import type { OriginRequest } from '../../../../node/http/origins/origin.ts';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import { type EdgeSetting, realClock } from '../../../support/edge-under-test.ts';
+import { listenOn } from '../../../support/listen.ts';
 import { CountingMetrics, silentLog } from '../../../support/step-clock.ts';
 import { ONE } from '../certificates.ts';
 import { ntlmOrigin, visitor } from './ntlm.ts';
@@ -83,7 +84,7 @@ describe('A sign-in with NTLM or Negotiate', () => {
         '',
         kind === 'a trusted front' ? { options: { trusted: ['127.0.0.0/8'] } } : {},
       );
-      const { port } = await under.edge.listen('127.0.0.1', 0, ONE);
+      const { port } = await listenOn(under.edge, ONE);
       const shared = visitor(`https://127.0.0.1:${port}`, {
         allowH2: kind === 'HTTP/2',
         connect: { rejectUnauthorized: false },

@@ -7,6 +7,7 @@ import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import type { RegionId } from '../../../../protocol/core/ids.ts';
 import { FetchTimes } from '../../../../protocol/placement/fetch-times.ts';
 import type { PurgeScope } from '../../../../protocol/purge/invalidation/scopes.ts';
+import { listenOn } from '../../../support/listen.ts';
 import { virtualMarkers } from '../../../support/virtual-markers.ts';
 import { prefix, SITE, secretOf, tag, url } from '../../../unit/purge/invalidation/pops.ts';
 import { type Handler, startOrigin } from '../../http/origin.ts';
@@ -56,7 +57,7 @@ async function withEdge(handler: Handler, run: (bench: Bench) => Promise<void>):
         regionOf: () => 'home' as RegionId,
       },
     );
-    const { port } = await edge.listen('127.0.0.1', 0);
+    const { port } = await listenOn(edge);
     const headers = { host: 'a.example' };
     try {
       await run({
