@@ -1,4 +1,5 @@
 import type { Key16, RegionId } from '../../protocol/core/ids.ts';
+import { getOrCreate } from '../../protocol/core/maps.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 
 /** Number of recent windows. Forecasts are scored two windows later, or more if decisions are late. */
@@ -38,19 +39,13 @@ export class RecentDemand {
     if (!(to > from)) return;
     this.#summed = { from: Number.NaN, to: Number.NaN };
     const name = `${from} ${to}`;
-    let span = this.#spans.get(name);
-    if (span === undefined) {
+    const span = getOrCreate(this.#spans, name, () => {
       if (this.#spans.size >= SPANS_MAX) this.#dropOldest();
-      span = { from, to, cells: 0, counts: new Map() };
-      this.#spans.set(name, span);
-    }
+      return { from, to, cells: 0, counts: new Map() };
+    });
     for (const { key16, regions } of resources) {
       for (const { region, count } of regions) {
-        let counts = span.counts.get(region);
-        if (counts === undefined) {
-          counts = new Map();
-          span.counts.set(region, counts);
-        }
+        const counts = getOrCreate(span.counts, region, () => new Map());
         const known = counts.get(key16);
         counts.set(key16, (known ?? 0) + count * share);
         if (known !== undefined) continue;
@@ -85,11 +80,7 @@ export class RecentDemand {
       if (overlap <= 0) continue;
       const share = (1000 * overlap) / (span.to - span.from);
       for (const [region, counts] of span.counts) {
-        let sums = this.#sums.get(region);
-        if (sums === undefined) {
-          sums = new Map();
-          this.#sums.set(region, sums);
-        }
+        const sums = getOrCreate(this.#sums, region, () => new Map());
         for (const [key16, count] of counts) sums.set(key16, (sums.get(key16) ?? 0) + count * share);
       }
     }

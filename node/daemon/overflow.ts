@@ -2,6 +2,7 @@ import type { Routing } from '../../actors/steering/router.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import type { Profile } from '../../protocol/cluster/membership/profile.ts';
 import type { PopId, SiteId } from '../../protocol/core/ids.ts';
+import { getOrCreate } from '../../protocol/core/maps.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { type Problem, problem } from '../../protocol/core/problems.ts';
 import { OverflowTargets } from '../../protocol/routing/overflow.ts';
@@ -98,14 +99,12 @@ export class OwnOverflow {
   #ownSites(): readonly (readonly [SiteId, string])[] {
     const charter = this.#deps.charter();
     const isOwn = (pop: string): boolean => pop === '*' || pop === this.#deps.self.name;
-    const sites =
-      this.#sites.get(charter) ??
+    return getOrCreate(this.#sites, charter, () =>
       charter.sites.flatMap((site) =>
         site.zone && site.allow.some(isOwn) && usesOverflow(site)
           ? [[site.id, overflowWildcard(site.zone)] as const]
           : [],
-      );
-    this.#sites.set(charter, sites);
-    return sites;
+      ),
+    );
   }
 }

@@ -1,5 +1,6 @@
 import { BoundedMap } from '../core/bounded-map.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../core/ids.ts';
+import { getOrCreate } from '../core/maps.ts';
 import { SpaceSaving } from './space-saving.ts';
 import { type Capacities, clientBit, type Summary, type SummaryResource } from './summary.ts';
 import { Visits } from './visits.ts';
@@ -136,11 +137,7 @@ export class DemandWindow {
       const certain = count - error;
       if (certain <= 0) continue;
       const key16 = key.slice(0, 32) as Key16;
-      let resource = byKey.get(key16);
-      if (resource === undefined) {
-        resource = { ...data, count: 0, regions: [] };
-        byKey.set(key16, resource);
-      }
+      const resource = getOrCreate(byKey, key16, () => ({ ...data, count: 0, regions: [] }));
       resource.count += certain;
       resource.size = Math.max(resource.size, data.size);
       resource.low = (resource.low | data.low) >>> 0;

@@ -1,5 +1,6 @@
 import { type Charter, distanceMs, siteAllows } from '../cluster/charter/charter.ts';
 import type { PopId, RegionId, SiteId } from '../core/ids.ts';
+import { getOrCreate } from '../core/maps.ts';
 import { quotient } from '../core/math/integers.ts';
 import { hash32, rendezvousWeight } from '../core/math/rendezvous.ts';
 import type { AgreedCapacities } from '../demand/summary.ts';
@@ -68,8 +69,7 @@ export function targetsOf(
   return pairs.map((pair) => {
     // Most sites allow the same PoPs, so the order is found once for each region and list of allowed PoPs.
     const key = `${pair.region} ${allowed.get(pair.site)}`;
-    const known = ranks.get(key) ?? ranksOf(pair, pops, shortages, charter);
-    ranks.set(key, known);
+    const known = getOrCreate(ranks, key, () => ranksOf(pair, pops, shortages, charter));
     const site = hash32(pair.site);
     return { site: pair.site, region: pair.region, pops: firstOf(known, site) };
   });
@@ -92,8 +92,7 @@ function ranksOf(
     const distance = Math.trunc(distanceMs(charter, pair.region, name, region));
     const busy = capacities.load > LOAD_FREE ? 1 << (capacities.load - LOAD_FREE - 1) : 0;
     const cost = distance + busy + (shortages.get(id) ?? 0);
-    const rank = ranks.get(cost) ?? [];
-    ranks.set(cost, rank);
+    const rank = getOrCreate(ranks, cost, () => []);
     rank.push({ id, hash: hash32(id) });
   }
   return [...ranks].sort(([a], [b]) => a - b).map(([, rank]) => rank);

@@ -1,4 +1,5 @@
 import type { SiteId } from '../core/ids.ts';
+import { getOrCreate } from '../core/maps.ts';
 import { type Rate, TokenBucket } from '../core/token-bucket.ts';
 import type { PartKind } from '../placement/replication-accounts.ts';
 
@@ -37,8 +38,6 @@ export class PartBudgets {
 
   #bucketOf({ site, kind }: Account, now: number): TokenBucket {
     const id = `${kind} ${site}`;
-    const bucket = this.#buckets.get(id) ?? new TokenBucket(PART_RATES[kind], now);
-    this.#buckets.set(id, bucket);
-    return bucket;
+    return getOrCreate(this.#buckets, id, () => new TokenBucket(PART_RATES[kind], now));
   }
 }

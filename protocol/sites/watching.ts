@@ -1,5 +1,6 @@
 import type { Site } from '../cluster/charter/charter.ts';
 import type { ResourceKey } from '../core/ids.ts';
+import { getOrCreate } from '../core/maps.ts';
 import { canonicalHost, canonicalTarget } from './key.ts';
 import { keyingOf } from './keying.ts';
 import { comparablePath, matches, type Pattern, urlPatternOf } from './patterns.ts';
@@ -20,9 +21,7 @@ export interface Watching {
 const compiled = new WeakMap<Site, Watching>();
 
 export function watchingOf(site: Site): Watching {
-  const known = compiled.get(site) ?? compile(site);
-  compiled.set(site, known);
-  return known;
+  return getOrCreate(compiled, site, () => compile(site));
 }
 
 function compile(site: Site): Watching {

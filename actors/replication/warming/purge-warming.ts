@@ -1,6 +1,7 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import { type Key16, key16Of, type SiteId } from '../../../protocol/core/ids.ts';
+import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import {
   fileOfHead,
@@ -95,9 +96,7 @@ export class PurgeWarming {
   }
 
   #hashOf(site: Site): string {
-    const hash = this.#hashes.get(site) ?? new SiteScopes(site.secret).site;
-    this.#hashes.set(site, hash);
-    return hash;
+    return getOrCreate(this.#hashes, site, () => new SiteScopes(site.secret).site);
   }
 
   /** Finds the purged replicas that are worth warming, but are not in memory. */
@@ -156,8 +155,7 @@ export class PurgeWarming {
       .map((order) => [order, losses.get(order.key16)!] as const);
     for (const [id, site] of this.#sites) if (site.isDone) this.#sites.delete(id);
     for (const [id, ofSite] of Map.groupBy(chosen, ([, loss]) => loss.site)) {
-      const site = this.#sites.get(id) ?? new SiteWarming(id, this.#deps, this.#context);
-      this.#sites.set(id, site);
+      const site = getOrCreate(this.#sites, id, () => new SiteWarming(id, this.#deps, this.#context));
       site.add(ofSite);
     }
   }

@@ -2,6 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import type { Holdings } from '../../../actors/services/certificates/holdings.ts';
 import { covers, wildcardOf } from '../../../protocol/cluster/charter/acme.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { OwnAudience } from '../../../protocol/sites/audience.ts';
@@ -103,18 +104,13 @@ export class Entrances {
 
   /** Returns the certificate files by name. Every report asks for all hosts, so a search would take sites × certificates. */
   #filesOf(tls: EdgeTls): ReadonlyMap<string, KeyPair> {
-    let byName = this.#files.get(tls);
-    if (!byName) {
+    return getOrCreate(this.#files, tls, () => {
       const files = [tls, ...(tls.others ?? [])].filter(({ isAutomatic }) => !isAutomatic).reverse();
-      byName = new Map(files.flatMap((file) => (file.names ?? []).map((name) => [name, file] as const)));
-      this.#files.set(tls, byName);
-    }
-    return byName;
+      return new Map(files.flatMap((file) => (file.names ?? []).map((name) => [name, file] as const)));
+    });
   }
 
   #expiryOf(pair: KeyPair): number {
-    const expiry = this.#expiries.get(pair) ?? Date.parse(new X509Certificate(pair.certificate).validTo);
-    this.#expiries.set(pair, expiry);
-    return expiry;
+    return getOrCreate(this.#expiries, pair, () => Date.parse(new X509Certificate(pair.certificate).validTo));
   }
 }

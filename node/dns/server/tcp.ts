@@ -1,5 +1,6 @@
 import { createServer, type Socket } from 'node:net';
 import { PresageError } from '../../../protocol/core/errors.ts';
+import { addCount } from '../../../protocol/core/maps.ts';
 import type { Log } from '../../../protocol/core/ports/log.ts';
 import { declareLimit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { prefixOf, senderAddress } from '../../platform/address.ts';
@@ -50,9 +51,7 @@ export async function listenTcp(
     perClient.set(network, here + 1);
     socket.on('close', () => {
       open.delete(socket);
-      const left = (perClient.get(network) ?? 1) - 1;
-      if (left > 0) perClient.set(network, left);
-      else perClient.delete(network);
+      addCount(perClient, network, -1);
     });
     socket.on('error', () => socket.destroy());
     serve(socket, Uint8Array.from(senderAddress(from)), options.idleMs, respond, deps);

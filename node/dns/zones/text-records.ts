@@ -1,4 +1,5 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
+import { addCount } from '../../../protocol/core/maps.ts';
 import { keyOfText, keyText, type NameKey, parentAt } from '../records/name.ts';
 import { TYPE, textRdata } from '../records/rdata.ts';
 import { type RecordSet, recordSet } from '../records/record-set.ts';
@@ -79,9 +80,7 @@ export class ZoneTextRecords {
   #count(key: NameKey, by: 1 | -1): void {
     for (let at = parentAt(key); at < key.length; at = parentAt(key, at)) {
       const above = key.slice(at);
-      const count = (this.#below.get(above) ?? 0) + by;
-      if (count > 0) this.#below.set(above, count);
-      else this.#below.delete(above);
+      addCount(this.#below, above, by);
     }
   }
 

@@ -1,5 +1,6 @@
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
+import { addCount } from '../../../protocol/core/maps.ts';
 import { highest } from '../../../protocol/core/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
@@ -246,9 +247,7 @@ export class Quotas {
 
   #count(network: string, change: number): void {
     this.#shared.requests.add(network, change);
-    const requests = (this.#inFlight.get(network) ?? 0) + change;
-    if (requests > 0) this.#inFlight.set(network, requests);
-    else this.#inFlight.delete(network);
+    addCount(this.#inFlight, network, change);
     this.#total += change;
   }
 

@@ -2,6 +2,7 @@ import { availableParallelism } from 'node:os';
 import { resolve } from 'node:path';
 import { isMainThread } from 'node:worker_threads';
 import { PresageError } from '../../../protocol/core/errors.ts';
+import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type { Disk, DiskFile } from '../../../protocol/core/ports/disk.ts';
 
 // A call to a disk that hangs cannot be cancelled, and keeps its thread of the pool, which DNS lookups, zlib and LevelDB
@@ -131,14 +132,11 @@ const known = new Map<string, DiskCalls>();
 /** Returns the calls to a directory of the store. The directories divide their share, because all may hang at once. */
 export function callsTo(directory: string): DiskCalls {
   const path = resolve(directory);
-  let calls = known.get(path);
-  if (!calls) {
+  return getOrCreate(known, path, () => {
     const share = Math.max(1, Math.floor(threadsFor(isMainThread ? 'main' : 'others') / (known.size + 1)));
     for (const other of known.values()) other.runningMax = share;
-    calls = new DiskCalls(path, share);
-    known.set(path, calls);
-  }
-  return calls;
+    return new DiskCalls(path, share);
+  });
 }
 
 /** Gives the calls of a folder their deadline. */

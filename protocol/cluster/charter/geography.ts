@@ -1,6 +1,7 @@
 import ipaddr from 'ipaddr.js';
 import { PresageError } from '../../core/errors.ts';
 import type { RegionId } from '../../core/ids.ts';
+import { getOrCreate } from '../../core/maps.ts';
 import { Trie } from '../../core/network-trie.ts';
 import { isAddress, parseNetwork } from '../../core/networks.ts';
 import type { Charter } from './charter.ts';
@@ -185,11 +186,7 @@ export class Geography {
   }
 
   #result(by: Located['by'], region: RegionId, scope: number): Located {
-    let known = this.#located.get(region);
-    if (!known) {
-      known = [];
-      this.#located.set(region, known);
-    }
+    const known = getOrCreate(this.#located, region, () => []);
     const slot = scope * CLUES.length + CLUES.indexOf(by);
     known[slot] ??= { region, scope, by };
     return known[slot];

@@ -20,13 +20,7 @@ function digestOf(height: number, block: number, ids: readonly Digest[]): Digest
 
 /** Encodes ECHOs compactly: one digest for all ids of a block of slots. */
 export function blocksOf(height: number, echoes: readonly SlotDigest[]): EchoBlock[] {
-  const byBlock = new Map<number, SlotDigest[]>();
-  for (const echo of echoes) {
-    const block = Math.floor(echo[0] / ECHO_BLOCK_SLOTS);
-    const same = byBlock.get(block);
-    if (same) same.push(echo);
-    else byBlock.set(block, [echo]);
-  }
+  const byBlock = Map.groupBy(echoes, ([slot]) => Math.floor(slot / ECHO_BLOCK_SLOTS));
   return [...byBlock].map(([block, pairs]): EchoBlock => {
     const slots = newBits(ECHO_BLOCK_SLOTS);
     for (const [slot] of pairs) setBit(slots, slot % ECHO_BLOCK_SLOTS);

@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../core/maps.ts';
 import { setBit } from './bitfield.ts';
 import { type Bit, type Coin, not } from './coin.ts';
 import { CompactEchoes } from './compact-echo.ts';
@@ -132,9 +133,7 @@ export class ActiveHeight {
     const slots = new Map<Digest, number[]>();
     for (const [slot, commit] of this.commits.entries()) {
       if (!commit) continue;
-      const same = slots.get(commit.hash);
-      if (same) same.push(slot);
-      else slots.set(commit.hash, [slot]);
+      getOrCreate(slots, commit.hash, () => []).push(slot);
     }
     return slots;
   }

@@ -1,4 +1,5 @@
 import type { Key16, RegionId, SiteId } from '../../core/ids.ts';
+import { getOrCreate } from '../../core/maps.ts';
 import { byBytes } from '../../core/math/integers.ts';
 import type { ForecastProposal, ProposedRegion, ProposedResource } from './proposal.ts';
 
@@ -107,7 +108,7 @@ export function aggregate(
   const byKey = new Map<Key16, Forecast<ProposedResource>[]>();
   for (const { slot, weight, proposal } of [...proposals].sort((a, b) => a.slot - b.slot)) {
     for (const proposed of proposal.resources) {
-      listOf(byKey, proposed.key16).push({ slot, weight, proposed });
+      getOrCreate(byKey, proposed.key16, () => []).push({ slot, weight, proposed });
     }
   }
   const median = new TrimmedMedian();
@@ -126,14 +127,6 @@ export function aggregate(
     agreed.push({ key16, site, sizeClass: median.take(maxFaulty), regions });
   }
   return agreed;
-}
-
-function listOf<K, T>(lists: Map<K, T[]>, key: K): T[] {
-  const known = lists.get(key);
-  if (known !== undefined) return known;
-  const list: T[] = [];
-  lists.set(key, list);
-  return list;
 }
 
 /**
@@ -162,7 +155,7 @@ function regionsOf(
   const byRegion = new Map<RegionId, Forecast<ProposedRegion>[]>();
   for (const { slot, weight, proposed } of forecasts) {
     for (const region of proposed.regions) {
-      listOf(byRegion, region.region).push({ slot, weight, proposed: region });
+      getOrCreate(byRegion, region.region, () => []).push({ slot, weight, proposed: region });
     }
   }
   const regions: ProposedRegion[] = [];

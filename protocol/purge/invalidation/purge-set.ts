@@ -1,5 +1,6 @@
 import { PresageError } from '../../core/errors.ts';
 import { key16Of, type PopId, type SiteId } from '../../core/ids.ts';
+import { getOrCreate } from '../../core/maps.ts';
 import { highest } from '../../core/ports/limits.ts';
 import type { Random } from '../../core/ports/random.ts';
 import type { PurgeFence, Replica, Validity } from '../../core/replica.ts';
@@ -672,14 +673,4 @@ function replaces(later: PurgeNotice, earlier: PurgeNotice): boolean {
 function isReplaced(purge: PurgeNotice, others: ScopePurges | undefined): boolean {
   for (const entry of entriesOf(others)) if (replaces(entry.purge, purge)) return true;
   return false;
-}
-
-/** Returns the value of a key, and creates it first if it is missing. */
-function getOrCreate<K, V>(map: Map<K, V>, key: K, create: () => V): V {
-  let value = map.get(key);
-  if (value === undefined) {
-    value = create();
-    map.set(key, value);
-  }
-  return value;
 }

@@ -1,4 +1,5 @@
 import type { BlobHash, Key16, PopId } from '../../core/ids.ts';
+import { getOrCreate } from '../../core/maps.ts';
 import { prefixOfTag, tagOf } from '../../core/ports/entries.ts';
 import type { PurgeFence } from '../../core/replica.ts';
 import type { Digest } from './digests.ts';
@@ -263,14 +264,11 @@ export class PeerHoldings {
   }
 
   #peerOf(pop: PopId): Peer {
-    let peer = this.#peers.get(pop);
-    if (!peer) {
+    return getOrCreate(this.#peers, pop, () => {
       const [oldest] = this.#peers.keys();
       if (oldest && this.#peers.size >= MAX_PEERS) this.forget(oldest);
-      peer = { incarnation: 0, pending: undefined, position: 0, round: 0, ids: new Set() };
-      this.#peers.set(pop, peer);
-    }
-    return peer;
+      return { incarnation: 0, pending: undefined, position: 0, round: 0, ids: new Set() };
+    });
   }
 
   #apply(pop: PopId, peer: Peer, rows: readonly CatalogueRow[]): void {
@@ -283,11 +281,7 @@ export class PeerHoldings {
       while (peer.ids.size >= share) this.#remove(pop, peer, peer.ids.values().next().value!);
       peer.ids.add(id);
       const key16 = key16OfVariant(id);
-      let holders = this.#byKey.get(key16);
-      if (!holders) {
-        holders = new Map();
-        this.#byKey.set(key16, holders);
-      }
+      const holders = getOrCreate(this.#byKey, key16, () => new Map());
       const holder = { pop, variant: hashOfVariant(id), ...held, round: peer.round };
       holders.set(slotOf(pop, id), holder);
       this.onHeld(key16, holder);

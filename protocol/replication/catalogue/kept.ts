@@ -1,3 +1,4 @@
+import { addCount } from '../../core/maps.ts';
 import { tagOf } from '../../core/ports/entries.ts';
 import type { VariantId } from './versions.ts';
 
@@ -69,9 +70,7 @@ export class KeptReplicas {
 
   #count(id: VariantId, size: number, owners: readonly string[], sign: 1 | -1): void {
     const tag = tagOf(id);
-    const sharing = (this.#tags.get(tag) ?? 0) + sign;
-    if (sharing > 0) this.#tags.set(tag, sharing);
-    else this.#tags.delete(tag);
+    addCount(this.#tags, tag, sign);
     this.#bytes += sign * size;
     for (const owner of owners) this.#ownedBytes.set(owner, this.bytesOf(owner) + sign * size);
   }

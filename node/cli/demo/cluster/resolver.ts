@@ -1,6 +1,7 @@
 import { createSocket, type Socket } from 'node:dgram';
 import * as dnsPacket from 'dns-packet';
 import { PresageError } from '../../../../protocol/core/errors.ts';
+import { getOrCreate } from '../../../../protocol/core/maps.ts';
 
 export interface NameServer {
   readonly address: string;
@@ -62,12 +63,9 @@ export class DemoResolver {
     const key = cacheKey(name, client, this.#scopes.get(name) ?? CLIENT_PREFIX_BITS);
     const kept = this.#cache.get(key);
     if (kept !== undefined && kept.until > Date.now()) return kept.addresses;
-    let query = this.#inFlight.get(key);
-    if (query === undefined) {
-      query = this.#query(name, client).finally(() => this.#inFlight.delete(key));
-      this.#inFlight.set(key, query);
-    }
-    return query;
+    return getOrCreate(this.#inFlight, key, () =>
+      this.#query(name, client).finally(() => this.#inFlight.delete(key)),
+    );
   }
 
   /** Clears the cache. */

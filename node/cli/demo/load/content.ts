@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { getOrCreate } from '../../../../protocol/core/maps.ts';
 import { seededRandom } from '../../../../protocol/core/ports/random.ts';
 
 /** A file of the demo's origin. */
@@ -91,11 +92,6 @@ export class ExpectedContent {
     const file = this.#files.get(path);
     if (file === undefined) return undefined;
     const key = `${version} ${path}`;
-    let hash = this.#hashes.get(key);
-    if (hash === undefined) {
-      hash = sha256(bodyOf(file, version));
-      this.#hashes.set(key, hash);
-    }
-    return hash;
+    return getOrCreate(this.#hashes, key, () => sha256(bodyOf(file, version)));
   }
 }
