@@ -1,5 +1,6 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { attempt } from '../../protocol/core/attempt.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { clientOver, type RpcCaller, rpcClient } from '../admin/rpc/client.ts';
 import type { Call, MethodName, Result } from '../admin/rpc/methods/methods.ts';
@@ -33,11 +34,7 @@ export function remoteDirectory(options: DaemonOptions, io: CommandIo): string |
 
 /** The .deb creates the data directory of the service also on a laptop, where it stays empty. */
 function hasPop(directory: string): boolean {
-  try {
-    return readdirSync(directory).some((name) => !name.startsWith('.'));
-  } catch {
-    return false;
-  }
+  return attempt(() => readdirSync(directory).some((name) => !name.startsWith('.'))) ?? false;
 }
 
 /** Runs `work` with a client for the PoP that the options mean. Of a cluster, `preferred` is asked if it can be. */

@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { availableParallelism, totalmem } from 'node:os';
+import { attempt } from '../../protocol/core/attempt.ts';
 
 // Node reads only the limits of the process's own control group. But those of every group above it apply too, such as
 // that of a systemd slice or a Kubernetes pod.
@@ -51,9 +52,5 @@ function foldersOf(controller: 'cpu' | 'memory' | 'pids', read: ReadText): strin
 }
 
 function textOf(path: string): string {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return '';
-  }
+  return attempt(() => readFileSync(path, 'utf8')) ?? '';
 }

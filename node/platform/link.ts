@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
+import { attempt } from '../../protocol/core/attempt.ts';
 import type { MachineUse } from '../../protocol/routing/load-meter.ts';
 
 const MEGABIT_BYTES = 125_000;
@@ -7,11 +8,7 @@ const MEGABIT_BYTES = 125_000;
 const SENT = 8;
 
 function read(path: string): string {
-  try {
-    return readFileSync(path, 'latin1');
-  } catch {
-    return '';
-  }
+  return attempt(() => readFileSync(path, 'latin1')) ?? '';
 }
 
 /** Returns the interface with one of the addresses, or behind NAT that of the default route; none for loopback. */

@@ -1,4 +1,5 @@
 import { getHeapStatistics } from 'node:v8';
+import { attempt } from '../../protocol/core/attempt.ts';
 import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
 import { sleep, untilTick } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
@@ -147,9 +148,5 @@ export class MemoryMonitor implements Memory {
 
 /** Returns `undefined` if the process has no free file descriptor, which Linux needs for the measurement. */
 export function residentBytes(): number | undefined {
-  try {
-    return process.memoryUsage.rss();
-  } catch {
-    return undefined;
-  }
+  return attempt(() => process.memoryUsage.rss());
 }

@@ -3,6 +3,7 @@
 
 import { openSync } from 'node:fs';
 import { isMainThread } from 'node:worker_threads';
+import { attempt } from '../../protocol/core/attempt.ts';
 import { type LibcFunction, libcFunction } from './libc.ts';
 
 /** Maximum length of such a read, bytes. Copying more would delay other clients. */
@@ -66,11 +67,7 @@ export function openIfCached(path: string): number | undefined {
   if (file === undefined || isMainThread) return file;
   // When a thread dies, Node closes only the files that it has opened itself.
   libc().close?.(file);
-  try {
-    return openSync(path, 'r');
-  } catch {
-    return undefined;
-  }
+  return attempt(() => openSync(path, 'r'));
 }
 
 function openThroughLibc(path: string): number | undefined {

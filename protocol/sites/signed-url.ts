@@ -1,4 +1,5 @@
 import type { AccessKey } from '../cluster/charter/charter.ts';
+import { attempt } from '../core/attempt.ts';
 import { isSignedBy, type SigningKey, signText } from './access-key.ts';
 
 /** Names of the query parameters of a signed URL. They are not part of the resource's key. */
@@ -63,11 +64,7 @@ const MENTIONED = /presage-/i;
 
 function decoded(text: string | undefined): string | undefined {
   if (text === undefined) return undefined;
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    return undefined;
-  }
+  return attempt(() => decodeURIComponent(text));
 }
 
 /** Why a signature is rejected. */

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import type { AccessKey } from '../cluster/charter/charter.ts';
+import { attempt } from '../core/attempt.ts';
 import { algorithmOf, isSignedBy, type SigningKey, signText } from './access-key.ts';
 
 /** Maximum length of a token, characters. */
@@ -79,9 +80,5 @@ const COMPACT = /^([\w-]*)\.([\w-]*)\.([\w-]*)$/;
 const base64 = (value: unknown): string => Buffer.from(JSON.stringify(value)).toString('base64url');
 
 function parsed(part: string): unknown {
-  try {
-    return JSON.parse(Buffer.from(part, 'base64url').toString('utf8'));
-  } catch {
-    return undefined;
-  }
+  return attempt(() => JSON.parse(Buffer.from(part, 'base64url').toString('utf8')));
 }

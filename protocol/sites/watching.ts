@@ -1,4 +1,5 @@
 import type { Site } from '../cluster/charter/charter.ts';
+import { attempt } from '../core/attempt.ts';
 import type { ResourceKey } from '../core/ids.ts';
 import { getOrCreate } from '../core/maps.ts';
 import { canonicalHost, canonicalTarget } from './key.ts';
@@ -47,11 +48,7 @@ export const pathOf = (key: ResourceKey): string => key.slice(key.indexOf('/'));
 
 /** Returns the key that a client's request would have, or undefined if the edge would reject it. */
 export function keyAt(site: Site, host: string, target: string): ResourceKey | undefined {
-  try {
-    return canonicalTarget(canonicalHost(host, 0), target, keyingOf(site)).key;
-  } catch {
-    return undefined;
-  }
+  return attempt(() => canonicalTarget(canonicalHost(host, 0), target, keyingOf(site)).key);
 }
 
 /** Whether an entry with `!` excepts a path. */

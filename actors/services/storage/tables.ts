@@ -1,4 +1,5 @@
 import * as v from 'valibot';
+import { attempt } from '../../../protocol/core/attempt.ts';
 import {
   blobHashFromBytes,
   idBytes,
@@ -184,11 +185,7 @@ export function replicaOf(
 
 /** See `EntryPolicy.blobOf`. */
 export function blobOfRecord(record: Uint8Array): EntryBlob | undefined {
-  try {
-    return REPLICA_RECORD.decodeIntact(record);
-  } catch {
-    return undefined;
-  }
+  return attempt(() => REPLICA_RECORD.decodeIntact(record));
 }
 
 export const VERSIONS: TableSpec<Version> = {
@@ -279,9 +276,5 @@ export class CatalogueTables {
 export const ofRecords =
   (matches: (replica: Replica) => boolean) =>
   (record: Uint8Array): boolean => {
-    try {
-      return matches(REPLICA_RECORD.decodeIntact(record));
-    } catch {
-      return true;
-    }
+    return attempt(() => matches(REPLICA_RECORD.decodeIntact(record))) ?? true;
   };

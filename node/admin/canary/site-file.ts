@@ -6,6 +6,7 @@ import * as v from 'valibot';
 import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
 import type { Rehearsal } from '../../../protocol/admin/rehearsal/report.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import { attempt } from '../../../protocol/core/attempt.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { type Problem, problem } from '../../../protocol/core/problems.ts';
@@ -169,11 +170,7 @@ export class SiteFile {
 
   /** Returns the content of the file, unless a start would refuse it. */
   #written(): Table | undefined {
-    try {
-      return this.#explain().table;
-    } catch {
-      return undefined;
-    }
+    return attempt(() => this.#explain().table);
   }
 
   #charterOf({ config }: Explained): Charter {

@@ -1,6 +1,7 @@
 import { type IncomingMessage, request } from 'node:http';
 import type { RequestOptions } from 'node:https';
 import { urlToHttpOptions } from 'node:url';
+import { attempt } from '../../../protocol/core/attempt.ts';
 import { isErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import { socketPath } from './socket.ts';
 
@@ -80,11 +81,7 @@ export const fetchText = async (endpoint: RpcEndpoint, sent: RpcRequest): Promis
 
 /** Returns no fields for a text that is no JSON. */
 export function parseAnswer<T>(text: string): Partial<T> {
-  try {
-    return JSON.parse(text) ?? {};
-  } catch {
-    return {};
-  }
+  return attempt(() => JSON.parse(text)) ?? {};
 }
 
 export const errorOf = ({ code = '', message, remedy }: Partial<SentError>): PresageError =>

@@ -1,10 +1,11 @@
 import * as v from 'valibot';
 import { SAVED_NETWORK } from '../../../forecasting/training/trainer.ts';
+import { attempt } from '../../../protocol/core/attempt.ts';
 import { readAccuracyRow1 } from '../../../protocol/core/legacy/accuracy-row.ts';
 import { readHistoryRow1 } from '../../../protocol/core/legacy/history-row.ts';
 import { readNeuralNetwork1 } from '../../../protocol/core/legacy/neural-network.ts';
 import { ACCURACY, HISTORY, LEARNED, NEURAL_NETWORK } from '../../storage/storage.ts';
-import { type Migration, rawTable, readable, rewrite } from './migration.ts';
+import { type Migration, rawTable, rewrite } from './migration.ts';
 
 /** The row `foresight` also has the state of models that no longer exist. */
 const FORESIGHT = v.object({ signals: v.array(v.unknown()) });
@@ -15,7 +16,7 @@ export async function migrateDemand({ database, log }: Migration): Promise<void>
   const history = database.table(HISTORY);
   await rewrite(history, history, readHistoryRow1);
   await rewrite(rawTable(database, 'accuracy'), database.table(ACCURACY), (bytes) =>
-    readable(() => readAccuracyRow1(bytes)),
+    attempt(() => readAccuracyRow1(bytes)),
   );
   const learned = database.table(LEARNED);
   const network = readNeuralNetwork1(await learned.get('network'));

@@ -24,15 +24,6 @@ const PROGRESS_MS = 2_000;
 export const rawTable = (database: Database, name: TableName): Table<Uint8Array> =>
   database.table({ name, encode: (bytes: Uint8Array) => bytes, decode: (bytes) => bytes });
 
-/** Returns what a reader returns, or undefined if it refuses its input. */
-export function readable<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch {
-    return undefined;
-  }
-}
-
 export async function* inBatches<T>(
   items: AsyncIterable<T> | Iterable<T>,
   isFull = (batch: readonly T[]): boolean => batch.length >= BATCH,

@@ -1,7 +1,7 @@
 import { verifyCertificate } from '../../../protocol/cluster/membership/certificate.ts';
+import { attempt } from '../../../protocol/core/attempt.ts';
 import { readPeerAddresses1 } from '../../../protocol/core/legacy/peer-addresses.ts';
 import type { Membership } from '../../cluster/files.ts';
-import { readable } from './migration.ts';
 
 /**
  * Returns bootstrap addresses for the peers whose stored records are of the first release. A peer's new record replaces
@@ -17,5 +17,5 @@ export function formerPeers(
     const { pop } = verifyCertificate(certificate, operatorKey, genesis, now);
     return addresses.map((address) => `${address}/p2p/${pop}`);
   };
-  return records.flatMap((record) => readable(() => addressesIn(record)) ?? []);
+  return records.flatMap((record) => attempt(() => addressesIn(record)) ?? []);
 }

@@ -1,11 +1,12 @@
 import { firstRows, NOTICES } from '../../../actors/invalidation/notice-store.ts';
+import { attempt } from '../../../protocol/core/attempt.ts';
 import { type Purge1, readPurgeRow1 } from '../../../protocol/core/legacy/purge-row.ts';
 import type { PurgeFence, Replica, Validity } from '../../../protocol/core/replica.ts';
 import { type Purge, purgedLength } from '../../../protocol/purge/invalidation/purge.ts';
 import { PurgeSet } from '../../../protocol/purge/invalidation/purge-set.ts';
 import { SiteScopes } from '../../../protocol/purge/invalidation/scopes.ts';
 import { noticeSigner, signNotice } from '../../../protocol/purge/notices/notice.ts';
-import { type Migration, rawTable, readable } from './migration.ts';
+import { type Migration, rawTable } from './migration.ts';
 
 /**
  * The purges of the first release. Their signatures are not valid for notices, so each PoP signs its own again, and
@@ -49,8 +50,8 @@ export class OldPurges {
     const purges: Purge1[] = [];
     let stated = { count: 0, sum: 0n };
     for await (const [key, bytes] of rawTable(migration.database, 'notices').entries()) {
-      const row = readable(() => readPurgeRow1(bytes));
-      if (!row && readable(() => NOTICES.decode(bytes))) return undefined;
+      const row = attempt(() => readPurgeRow1(bytes));
+      if (!row && attempt(() => NOTICES.decode(bytes))) return undefined;
       keys.push(key);
       if (row?.kind === 'purge') purges.push(row);
       else if (row) stated = row;

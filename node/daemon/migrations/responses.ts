@@ -1,5 +1,6 @@
 import { join } from 'node:path';
 import { blobOfRecord, REPLICA_RECORD, VERSIONS } from '../../../actors/services/storage/tables.ts';
+import { attempt } from '../../../protocol/core/attempt.ts';
 import { printOf } from '../../../protocol/core/blob-table.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
 import { readReplicaRecord1 } from '../../../protocol/core/legacy/replica-record.ts';
@@ -20,15 +21,7 @@ import { SegmentLog } from '../../storage/segments/log.ts';
 import { segmentBytesFor } from '../../storage/segments/store.ts';
 import { encryptionKey } from '../../storage/storage.ts';
 import type { OldBlobs } from './blobs.ts';
-import {
-  allFinished,
-  inBatches,
-  type Migration,
-  progress,
-  rawTable,
-  readable,
-  rewrite,
-} from './migration.ts';
+import { allFinished, inBatches, type Migration, progress, rawTable, rewrite } from './migration.ts';
 import type { OldPurges } from './purges.ts';
 
 /** Share of `storage.budget` up to which responses are stored for a second scheme. Above it, the store evicts. */
@@ -105,7 +98,7 @@ class ResponseMover {
       });
     const report = progress(this.#migration, 'responses', total);
     for await (const rows of inBatches(this.#rows.entries())) {
-      const replicas = rows.flatMap(([, bytes]) => readable(() => readReplicaRecord1(bytes)) ?? []);
+      const replicas = rows.flatMap(([, bytes]) => attempt(() => readReplicaRecord1(bytes)) ?? []);
       this.#counts.damaged += rows.length - replicas.length;
       for (const outcome of await allFinished(replicas.map((replica) => this.#move(replica))))
         this.#counts[outcome] += 1;
@@ -125,7 +118,7 @@ class ResponseMover {
   async #survey(): Promise<number> {
     let total = 0;
     for await (const [, bytes] of this.#rows.entries()) {
-      const replica = readable(() => readReplicaRecord1(bytes));
+      const replica = attempt(() => readReplicaRecord1(bytes));
       if (replica && replica.size <= MAX_BODY_BYTES)
         this.#references.set(replica.content, (this.#references.get(replica.content) ?? 0) + 1);
       this.#room.bytes -= bytes.length;
@@ -183,7 +176,7 @@ class ResponseMover {
     for (const [index, scheme] of this.#schemes.entries()) {
       const variant = scheme + replica.variant;
       const record = REPLICA_RECORD.encode({ ...replica, variant });
-      if (record.length > MAX_RECORD_BYTES || !readable(() => REPLICA_RECORD.decode(record))) return false;
+      if (record.length > MAX_RECORD_BYTES || !attempt(() => REPLICA_RECORD.decode(record))) return false;
       const key = variantId(replica.key16, variantHash(variant));
       const entry = encodeEntry({ kind: ENTRY, encoding, key, record, body: stored.bytes });
       if (index > 0 && !this.#takeRoom(entry.length)) this.#counts.forOneScheme += 1;

@@ -1,5 +1,6 @@
 import { createHash, hash } from 'node:crypto';
 import { brotliDecompressSync, gunzipSync } from 'node:zlib';
+import { attempt } from '../../../protocol/core/attempt.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { codingOf, type Fields } from '../semantics/fields.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
@@ -54,11 +55,7 @@ export function hasHash(content: Buffer, key: string): boolean {
 /** Undoes Content-Encoding. Returns `undefined` if the coding is unknown or broken, or the content too large. */
 export function decoded(body: Buffer, headers: Fields): Buffer | undefined {
   const coding = codingOf(headers);
-  try {
-    return coding === 'identity'
-      ? body
-      : DECODERS.get(coding)?.(body, { maxOutputLength: DECODED_BYTES_MAX });
-  } catch {
-    return undefined;
-  }
+  return attempt(() =>
+    coding === 'identity' ? body : DECODERS.get(coding)?.(body, { maxOutputLength: DECODED_BYTES_MAX }),
+  );
 }

@@ -1,6 +1,7 @@
 import Range from 'semver/classes/range.js';
 import parseVersion from 'semver/functions/parse.js';
 import * as v from 'valibot';
+import { attempt } from '../../../protocol/core/attempt.ts';
 import type { NamedHash } from '../semantics/named-content.ts';
 import { jsonParser } from './json.ts';
 import { hashOf, type IndexParser, type Listed, listed, noIndex } from './listing.ts';
@@ -97,11 +98,7 @@ export function* chosen(
 }
 
 function rangeOf(text: string): Range | undefined {
-  try {
-    return new Range(text, { loose: true });
-  } catch {
-    return undefined;
-  }
+  return attempt(() => new Range(text, { loose: true }));
 }
 
 /** Yields the packages that npm takes from the registry for a version, with their ranges. */

@@ -1,4 +1,5 @@
 import { parseDictionary } from 'structured-headers';
+import { attempt } from '../../../protocol/core/attempt.ts';
 import { memoized } from '../../../protocol/core/memoized.ts';
 import { Directives } from './directives.ts';
 import { type Fields, firstOf, linesOf, membersOf } from './fields.ts';
@@ -86,12 +87,8 @@ export function markPrivate(fields: Fields): Fields {
  */
 function targetedMembers(lines: readonly string[]): string[] | undefined {
   if (lines.length === 0) return undefined;
-  let dictionary: ReturnType<typeof parseDictionary>;
-  try {
-    dictionary = parseDictionary(lines.join(', '));
-  } catch {
-    return undefined;
-  }
+  const dictionary = attempt(() => parseDictionary(lines.join(', ')));
+  if (!dictionary) return undefined;
   if (dictionary.size === 0) return undefined;
   const members: string[] = [];
   for (const [name, [value]] of dictionary) {

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { signGrant } from '../../../protocol/cluster/joining/grant.ts';
 import type { Invitation } from '../../../protocol/cluster/joining/invitation.ts';
 import { type JoinRequest, verifyRequest } from '../../../protocol/cluster/joining/request.ts';
+import { attempt } from '../../../protocol/core/attempt.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import {
   type CertificateDraft,
@@ -160,11 +161,7 @@ export class Approval {
 
   /** Skips an invalid request, so that one faulty relay cannot block approvals. */
   #verify(signed: Uint8Array): JoinRequest | undefined {
-    try {
-      return verifyRequest(signed, this.#operator, Date.now());
-    } catch {
-      return undefined;
-    }
+    return attempt(() => verifyRequest(signed, this.#operator, Date.now()));
   }
 
   async #hasUnusedToken(requests: readonly Pending[]): Promise<boolean> {

@@ -1,5 +1,6 @@
 import { createSocket, type Socket } from 'node:dgram';
 import * as dnsPacket from 'dns-packet';
+import { attempt } from '../../../../protocol/core/attempt.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import { getOrCreate } from '../../../../protocol/core/maps.ts';
 
@@ -153,12 +154,8 @@ export class DemoResolver {
   }
 
   #receive(message: Buffer): void {
-    let packet: dnsPacket.DecodedPacket;
-    try {
-      packet = dnsPacket.decode(message);
-    } catch {
-      return;
-    }
+    const packet = attempt(() => dnsPacket.decode(message));
+    if (!packet) return;
     const pending = this.#pending.get(packet.id ?? -1);
     if (pending === undefined || packet.type !== 'response') return;
     this.#pending.delete(packet.id ?? -1);

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { attempt } from '../../../../protocol/core/attempt.ts';
 import { canonicalTarget, VERBATIM } from '../../../../protocol/sites/key.ts';
 import type { DemoFile } from './content.ts';
 import { DEMO_HOST, type Load, type LoadRequest } from './load.ts';
@@ -74,11 +75,7 @@ export async function replayLoad(
 
 /** Returns the canonical request target, which PoPs send to the origin, or `undefined` if `url` is invalid. */
 function pathOf(url: string): string | undefined {
-  try {
-    return canonicalTarget(DEMO_HOST, url, VERBATIM).path;
-  } catch {
-    return undefined;
-  }
+  return attempt(() => canonicalTarget(DEMO_HOST, url, VERBATIM).path);
 }
 
 /** Assigns a client to a position in `PLACES`: by its top-level domain if possible, otherwise by a hash. */
