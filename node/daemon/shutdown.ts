@@ -1,5 +1,6 @@
 import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
+import { atMost } from '../../protocol/core/ports/waiting.ts';
 
 /** One step of the shutdown, with its deadline in real ms. */
 export interface ShutdownPhase {
@@ -38,15 +39,9 @@ export function shutdown(
 }
 
 async function within(phase: ShutdownPhase, clock: Clock): Promise<string> {
-  let cancel: () => void = () => undefined;
-  const late = new Promise<string>((resolve) => {
-    cancel = clock.after(phase.deadlineMs, () => resolve(`timed out after ${phase.deadlineMs} ms`));
-  });
   const work = (async () => {
     await phase.run();
     return 'done';
   })().catch((error: unknown) => String(error));
-  const outcome = await Promise.race([work, late]);
-  cancel();
-  return outcome;
+  return (await atMost(clock, phase.deadlineMs, work)) ?? `timed out after ${phase.deadlineMs} ms`;
 }

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { addCount } from '../../../protocol/core/maps.ts';
@@ -58,25 +59,22 @@ export async function listenTcp(
   });
   server.maxConnections = options.connections;
   server.on('drop', refused);
-  return new Promise((resolve, reject) => {
-    server.once('error', (error) => {
-      reject(new PresageError('CONFIG_INVALID', `dns.listen: ${error.message}`, {}, error));
-    });
-    const { host, port, reusePort } = options;
-    server.listen(fd === undefined ? { host, port, reusePort, exclusive: true } : { fd }, () => {
-      server.on('error', (error) =>
-        deps.log.warn('dns: connection could not be accepted', { error: error.message }),
-      );
-      resolve({
-        port,
-        close: () =>
-          new Promise((closed) => {
-            server.close(() => closed());
-            for (const socket of open) socket.destroy();
-          }),
-      });
-    });
+  const { host, port, reusePort } = options;
+  server.listen(fd === undefined ? { host, port, reusePort, exclusive: true } : { fd });
+  await once(server, 'listening').catch((error: Error) => {
+    throw new PresageError('CONFIG_INVALID', `dns.listen: ${error.message}`, {}, error);
   });
+  server.on('error', (error) =>
+    deps.log.warn('dns: connection could not be accepted', { error: error.message }),
+  );
+  return {
+    port,
+    close: () =>
+      new Promise((closed) => {
+        server.close(() => closed());
+        for (const socket of open) socket.destroy();
+      }),
+  };
 }
 
 function serve(

@@ -1,5 +1,6 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import type { ClientSocket } from '../messages/messages.ts';
 
 /** Idle time before a connection is closed, ms. Closing a busy one could collide with its next request. */
@@ -48,11 +49,8 @@ export class Deliveries {
     const open = [...this.#last].flatMap(([socket, delivery]) =>
       delivery?.tokens.some((token) => tokens?.has(token) ?? true) ? this.#receipt(socket, delivery) : [],
     );
-    const late = Promise.withResolvers<never>();
-    const cancel = this.#clock.after(TIMEOUT_MS, () =>
-      late.reject(new PresageError('FRONT_UNREACHABLE', 'the front does not read its responses')),
-    );
-    await Promise.race([Promise.all(open), late.promise]).finally(cancel);
+    const receipts = await atMost(this.#clock, TIMEOUT_MS, Promise.all(open));
+    if (!receipts) throw new PresageError('FRONT_UNREACHABLE', 'the front does not read its responses');
   }
 
   /** Closes this side of an idle connection, which makes the front close the other. */

@@ -1,6 +1,7 @@
 import type { NumberedPurge, PurgeLog } from '../../../../actors/invalidation/purge-log.ts';
 import { PURGES_PER_WRITE, type PurgeQueue } from '../../../../actors/invalidation/purge-queue.ts';
 import type { SiteId } from '../../../../protocol/core/ids.ts';
+import { atMost } from '../../../../protocol/core/ports/waiting.ts';
 import type { Purge } from '../../../../protocol/purge/invalidation/purge.ts';
 import type { PurgeScope } from '../../../../protocol/purge/invalidation/scopes.ts';
 import type { Acknowledged } from '../../../../protocol/purge/notices/acknowledgments.ts';
@@ -56,11 +57,8 @@ export async function purgeTogether(
     const queued = all.flatMap((one) => [...one.queued]);
     if (queued.length === 0) return [];
     await purgeQueue.save();
-    const late = Promise.withResolvers<undefined>();
-    const cancel = clock.after(options.waitsForBudget ? Math.max(0, deadline - clock.monotonic()) : 0, () =>
-      late.resolve(undefined),
-    );
-    const results = await Promise.race([Promise.all(queued), late.promise]).finally(cancel);
+    const budgetWaitMs = options.waitsForBudget ? Math.max(0, deadline - clock.monotonic()) : 0;
+    const results = await atMost(clock, budgetWaitMs, Promise.all(queued));
     isWaiting = !results;
     if (results) return [...new Set(results)];
     return [

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -72,10 +73,7 @@ export class Origin {
 
   /** Listens on a free port and returns it. */
   async listen(host: string): Promise<number> {
-    await new Promise<void>((resolve, reject) => {
-      this.#server.once('error', reject);
-      this.#server.listen(0, host, resolve);
-    });
+    await once(this.#server.listen(0, host), 'listening');
     return (this.#server.address() as AddressInfo).port;
   }
 

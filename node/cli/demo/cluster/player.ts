@@ -1,3 +1,4 @@
+import { setTimeout } from 'node:timers/promises';
 import type { LoadRequest } from '../load/load.ts';
 import type { ClientResult, DemoClients } from './clients.ts';
 
@@ -65,14 +66,5 @@ const aborted = (signal: AbortSignal | undefined): Promise<void> =>
 
 /** Waits for `ms`, but at least 1 ms. Resolves immediately when `signal` is aborted. */
 export function pause(ms: number, signal?: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    if (signal?.aborted === true) return resolve();
-    const done = () => {
-      clearTimeout(timer);
-      signal?.removeEventListener('abort', done);
-      resolve();
-    };
-    const timer = setTimeout(done, Math.max(1, ms));
-    signal?.addEventListener('abort', done);
-  });
+  return setTimeout(Math.max(1, ms), undefined, { signal }).catch(() => undefined);
 }
