@@ -58,17 +58,15 @@ const parseRegion = (raw: unknown): RegionId => {
   return value;
 };
 
-const parseName = (raw: unknown): string => {
+const matching = (pattern: RegExp, expected: string) => (raw: unknown) => {
   const value = text(raw);
-  if (!NAME.test(value)) throw new Error('expected 1 to 63 letters, digits, dots and hyphens');
+  if (!pattern.test(value)) throw new Error(expected);
   return value;
 };
 
-const parseHost = (raw: unknown): string => {
-  const value = text(raw);
-  if (!/^[\w.:[\]$-]{1,253}$/.test(value)) throw new Error('expected a host name such as origin.example.net');
-  return value;
-};
+const parseName = matching(NAME, 'expected 1 to 63 letters, digits, dots and hyphens');
+
+const parseHost = matching(/^[\w.:[\]$-]{1,253}$/, 'expected a host name such as origin.example.net');
 
 const parseUrl = (raw: unknown): string => {
   const value = text(raw);
@@ -129,12 +127,6 @@ const split = (raw: unknown): unknown[] =>
         .map((part) => part.trim())
         .filter((part) => part !== '')
     : [raw];
-
-const matching = (pattern: RegExp, expected: string) => (raw: unknown) => {
-  const value = text(raw);
-  if (!pattern.test(value)) throw new Error(expected);
-  return value;
-};
 
 const parseDomain = (raw: unknown): string =>
   matching(

@@ -3,6 +3,7 @@ import type { RequestOptions } from 'node:https';
 import { urlToHttpOptions } from 'node:url';
 import { attempt } from '../../../protocol/core/attempt.ts';
 import { isErrorCode, PresageError } from '../../../protocol/core/errors.ts';
+import { readWhole } from '../../platform/whole-body.ts';
 import { socketPath } from './socket.ts';
 
 /** Larger responses are a defect of the daemon. */
@@ -108,18 +109,11 @@ async function responseTo(
 }
 
 async function textOf(response: IncomingMessage, endpoint: RpcEndpoint): Promise<string> {
-  const parts: Buffer[] = [];
-  let length = 0;
-  try {
-    for await (const part of response) {
-      length += part.length;
-      if (length > RESPONSE_BYTES_MAX) throw new PresageError('RPC_TOO_LARGE', 'the response is too large');
-      parts.push(part);
-    }
-  } catch (error) {
-    throw transportError(error as Error, endpoint);
-  }
-  return Buffer.concat(parts).toString('utf8');
+  const tooLarge = () => new PresageError('RPC_TOO_LARGE', 'the response is too large');
+  const body = await readWhole(response, RESPONSE_BYTES_MAX, tooLarge).catch((error: Error) => {
+    throw transportError(error, endpoint);
+  });
+  return body.toString('utf8');
 }
 
 function transportError(error: Error, { name, options }: RpcEndpoint): PresageError {

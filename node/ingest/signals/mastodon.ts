@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { trustSystem } from '../../platform/authorities.ts';
+import { readWhole } from '../../platform/whole-body.ts';
 import { type Connector, type ConnectorDeps, ConnectorState, jittered, type Mention } from './connector.ts';
 
 export interface MastodonOptions {
@@ -121,15 +122,8 @@ async function fetchTrends(server: string, index: number, known: Page | undefine
 }
 
 async function bodyOf(response: Response): Promise<string> {
-  const parts: Uint8Array[] = [];
-  let length = 0;
-  for await (const part of response.body ?? []) {
-    length += part.length;
-    if (length > BODY_BYTES_MAX)
-      throw new PresageError('WIRE_TOO_LARGE', `the response exceeds ${BODY_BYTES_MAX} bytes`);
-    parts.push(part);
-  }
-  return Buffer.concat(parts).toString('utf8');
+  const tooLarge = () => new PresageError('WIRE_TOO_LARGE', `the response exceeds ${BODY_BYTES_MAX} bytes`);
+  return (await readWhole(response.body ?? [], BODY_BYTES_MAX, tooLarge)).toString('utf8');
 }
 
 function parse(text: string): unknown {

@@ -6,6 +6,7 @@ import * as v from 'valibot';
 import { coded, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import type { Endpoint } from '../../config/units.ts';
+import { readWhole } from '../../platform/whole-body.ts';
 import type { Mention } from './connector.ts';
 import type { SignalVerdict } from './validator.ts';
 
@@ -169,14 +170,7 @@ export async function listenWebhook(options: WebhookOptions, deps: WebhookDeps):
 async function read(request: IncomingMessage): Promise<Buffer> {
   const tooLarge = () => new PresageError('HTTP_TOO_LARGE', `the body exceeds ${BODY_BYTES_MAX} bytes`);
   if (Number(request.headers['content-length'] ?? 0) > BODY_BYTES_MAX) throw tooLarge();
-  const parts: Buffer[] = [];
-  let length = 0;
-  for await (const part of request as AsyncIterable<Buffer>) {
-    length += part.length;
-    if (length > BODY_BYTES_MAX) throw tooLarge();
-    parts.push(part);
-  }
-  return Buffer.concat(parts);
+  return readWhole(request, BODY_BYTES_MAX, tooLarge);
 }
 
 function parse(bytes: Buffer): unknown {

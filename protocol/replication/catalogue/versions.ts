@@ -1,6 +1,7 @@
 import { hash as digest } from 'node:crypto';
 import { compareStamps, stampAfter } from '../../core/hybrid-clock.ts';
 import type { BlobHash, Key16 } from '../../core/ids.ts';
+import { byBytes } from '../../core/math/integers.ts';
 import { memoized } from '../../core/memoized.ts';
 import type { FetchedResponse, Stamp } from '../../core/replica.ts';
 
@@ -46,13 +47,11 @@ export function validatorOf(headers: FetchedResponse['headers']): string {
 export function newer(a: Version, b: Version): Version {
   const order =
     compareStamps(a.stamp, b.stamp) ||
-    compare(a.content, b.content) ||
+    byBytes(a.content, b.content) ||
     a.size - b.size ||
-    compare(a.validator, b.validator);
+    byBytes(a.validator, b.validator);
   return order >= 0 ? a : b;
 }
-
-const compare = (a: string, b: string) => (a < b ? -1 : a > b ? 1 : 0);
 
 interface Entry {
   version: Version;
