@@ -135,18 +135,9 @@ export interface ArrivingReplica {
 export const arrived = (replica: Replica): ArrivingReplica => ({ replica, stored: Promise.resolve(replica) });
 
 /** A response to store. Without `body`, its content is a blob. */
-export interface FetchedResponse {
-  readonly variant: string;
-  readonly status: number;
-  readonly headers: readonly (readonly [name: string, value: string])[];
-  readonly content: BlobHash;
-  readonly size: number;
-  readonly body?: Uint8Array | undefined;
-  readonly requestedAt: number;
-  readonly receivedAt: number;
-  readonly tags: readonly string[];
-  readonly source: ReplicaSource;
-  readonly clientHeaders?: Replica['clientHeaders'];
+export interface FetchedResponse
+  extends Pick<Replica, 'variant' | 'status' | 'headers' | 'content' | 'size' | 'body'>,
+    Pick<Replica, 'requestedAt' | 'receivedAt' | 'tags' | 'source' | 'clientHeaders'> {
   /** Set if the response has passed another PoP. */
   readonly provenance?: Provenance | undefined;
 }

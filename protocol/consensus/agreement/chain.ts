@@ -1,5 +1,4 @@
 import * as v from 'valibot';
-import type { Genesis } from '../../cluster/membership/genesis.ts';
 import { PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
 import { decode, encode } from '../../core/wire/codec.ts';
@@ -13,7 +12,6 @@ import {
   type Header,
   heightKey,
   inSlotOrder,
-  type VerifyMessage,
   validSignatures,
 } from './header.ts';
 import type { BuiltHeader } from './height.ts';
@@ -28,7 +26,14 @@ import {
   MAX_SNAPSHOT_BYTES,
 } from './messages.ts';
 import { quorumOf } from './quorum.ts';
-import type { ConsensusRecords, ConsensusWrite, Decided, HeightContext, Included } from './steps.ts';
+import type {
+  ConsensusOptions,
+  ConsensusRecords,
+  ConsensusWrite,
+  Decided,
+  HeightContext,
+  Included,
+} from './steps.ts';
 
 /** Number of recent headers that are kept with their certificates. Headers that change the roster are kept forever. */
 const KEPT_HEADERS = 1_024;
@@ -56,12 +61,7 @@ const SNAPSHOT_ROW = {
   schema: v.strictTuple([rows(popId, MAX_ROSTER), bytes(MAX_SNAPSHOT_BYTES)]),
 };
 
-export interface ChainOptions {
-  readonly genesis: Genesis;
-  readonly founders: readonly PopId[];
-  readonly genesisState: Uint8Array;
-  readonly verify: VerifyMessage;
-}
+export type ChainOptions = Pick<ConsensusOptions, 'genesis' | 'founders' | 'genesisState' | 'verify'>;
 
 /** A header with a verified certificate, and the roster that decided it. */
 export interface Verified {
