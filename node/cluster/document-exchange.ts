@@ -18,7 +18,7 @@ import {
   type DocumentSource,
   Duties,
 } from './document-courier.ts';
-import { CALL_MS, type DocumentHolder, Spreader, type SpreaderMessage } from './document-spreader.ts';
+import { type DocumentHolder, Spreader, type SpreaderMessage } from './document-spreader.ts';
 
 /** How long the actors may take to stop, real ms. */
 const STOP_MS = 1_000;
@@ -77,11 +77,6 @@ export class DocumentExchange {
     const peers = this.#peers.connected();
     const witnesses = peers.filter((peer) => this.standingOf(peer)?.charter.hash === hash);
     return witnesses.length >= witnessesAmong(peers.length);
-  }
-
-  /** Gives a peer the documents that it lacks, and returns its standing after that. Throws `PEER_*`. */
-  compare(peer: PopId): Promise<Standing> {
-    return this.#spreader.ask((reply) => ({ type: 'compare', peer, reply }), 2 * CALL_MS + 1_000);
   }
 
   /** Adds a source of documents for the requests of peers. */

@@ -1,6 +1,6 @@
-import type { ActorContext, ActorReply, Behavior } from '../../actors/kernel/actor.ts';
+import type { ActorContext, Behavior } from '../../actors/kernel/actor.ts';
 import { PeerSync } from '../../actors/kernel/peer-sync.ts';
-import { begin, type Steps, wait } from '../../actors/kernel/steps.ts';
+import { type Steps, wait } from '../../actors/kernel/steps.ts';
 import {
   type Enclosures,
   FAREWELL_PROTOCOL,
@@ -10,13 +10,13 @@ import {
   type StandingMessage,
 } from '../../protocol/cluster/charter/standing.ts';
 import type { BoundedMap } from '../../protocol/core/bounded-map.ts';
-import { coded, PresageError } from '../../protocol/core/errors.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 
 /** Timeout of a call, real ms. It allows for 512 KiB over a slow connection. */
-export const CALL_MS = 15_000;
+const CALL_MS = 15_000;
 /** Longest pause between comparisons with a peer that does not take the documents, real ms. */
 const RETRY_MAX_MS = 30_000;
 
@@ -37,10 +37,8 @@ export interface SpreaderDeps {
   readonly standings: BoundedMap<PopId, Standing>;
 }
 
-export type SpreaderMessage =
-  /** The standing of this PoP has changed. */
-  | { readonly type: 'changed' }
-  | { readonly type: 'compare'; readonly peer: PopId; readonly reply: ActorReply<Standing> };
+/** The standing of this PoP has changed. */
+export type SpreaderMessage = { readonly type: 'changed' };
 
 /** Compares the operator's documents with each peer when it connects, and with all when those of this PoP change. */
 export class Spreader implements Behavior<SpreaderMessage> {
@@ -72,9 +70,8 @@ export class Spreader implements Behavior<SpreaderMessage> {
     });
   }
 
-  receive(message: SpreaderMessage): void {
-    if (message.type === 'changed') void this.#sync.withAll();
-    else void begin(this.#context, this.#report(message.peer, message.reply));
+  receive(): void {
+    void this.#sync.withAll();
   }
 
   release(): void {
@@ -105,14 +102,6 @@ export class Spreader implements Behavior<SpreaderMessage> {
   /** Returns whether the peer has all documents of this PoP afterwards. */
   *#settle(peer: PopId): Steps<boolean> {
     return isEmpty(this.#deps.holder.newerThan(yield* this.#compare(peer)));
-  }
-
-  *#report(peer: PopId, reply: ActorReply<Standing>): Steps {
-    try {
-      reply.ok(yield* this.#compare(peer));
-    } catch (error) {
-      reply.fail(coded(error));
-    }
   }
 
   /** The first call encloses nothing, because the peer may have received the documents from another PoP. */

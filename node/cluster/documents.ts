@@ -3,7 +3,6 @@ import { type Certificate, renews } from '../../protocol/cluster/membership/cert
 import { FIRST_GENERATION, type Generation, isLater } from '../../protocol/cluster/membership/members.ts';
 import type { Decision } from '../../protocol/consensus/decision/decision.ts';
 import { encodeOperation } from '../../protocol/consensus/decision/roster.ts';
-import { PresageError } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Config } from '../config/config.ts';
@@ -188,12 +187,6 @@ export class ClusterDocuments implements DocumentHolder {
   /** See `DocumentExchange.standingOf`. */
   standingOf(peer: PopId): Standing | undefined {
     return this.#documents?.standingOf(peer);
-  }
-
-  /** See `DocumentExchange.compare`. */
-  async compare(peer: PopId): Promise<Standing> {
-    if (!this.#documents) throw new PresageError('PEER_UNKNOWN');
-    return this.#documents.compare(peer);
   }
 
   newerThan(standing: Standing): Enclosures {

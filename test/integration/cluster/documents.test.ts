@@ -124,7 +124,8 @@ describe('Without a decision', () => {
     await cluster.stop();
 
     const [again, c] = [await cluster.start('b'), await cluster.start('c')];
-    expect(await again.documents.compare(c.identity.self)).toEqual(a.documents.standing());
+    await cluster.clock.advance(1_000);
+    expect(again.documents.standingOf(c.identity.self)).toEqual(a.documents.standing());
     expect(c.documents.charters.current().sites.map(({ id }) => id)).toEqual(['films']);
   });
 

@@ -38,7 +38,6 @@ export class DemoResolver {
   readonly #inFlight = new Map<string, Promise<readonly string[]>>();
   #socket: Socket | undefined;
   #id = 0;
-  #queries = 0;
 
   /** `servers` is in order of preference. */
   constructor(servers: readonly NameServer[]) {
@@ -52,11 +51,6 @@ export class DemoResolver {
     socket.on('error', () => undefined);
     await new Promise<void>((resolve) => socket.bind(0, '127.0.0.1', resolve));
     this.#socket = socket;
-  }
-
-  /** Queries sent so far. */
-  get queries(): number {
-    return this.#queries;
   }
 
   /** Returns the IPv4 addresses of `name` for a client. Throws `PEER_TIMEOUT` if no server returns any. */
@@ -116,7 +110,6 @@ export class DemoResolver {
     if (socket === undefined) return Promise.resolve(undefined);
     this.#id = (this.#id + 1) & 0xffff;
     const id = this.#id;
-    this.#queries += 1;
     const packet = dnsPacket.encode({
       type: 'query',
       id,

@@ -104,7 +104,7 @@ describe('Demo clients', () => {
   it('play a load at the speed of the demand clock and receive the origin’s content', async () => {
     const dns = await nameServer('127.0.0.1', 12);
     closing.push(dns.close);
-    const { clients, resolvers } = await clientsFor([dns.server]);
+    const { clients } = await clientsFor([dns.server]);
     const requests = Array.from({ length: 100 }, (_, i) => ({
       at: START + i * 40_000,
       region: i % 2,
@@ -130,7 +130,7 @@ describe('Demo clients', () => {
     // A response with scope 12 covers a whole region. Until it arrives, each /24 needs its own query.
     const regions = new Set(dns.subnets.map((subnet) => network(subnet, 12)));
     expect(regions).toEqual(new Set(['127.16.0.0', '127.32.0.0']));
-    expect(resolvers[0]!.queries).toBeLessThanOrEqual(7);
+    expect(dns.subnets.length).toBeLessThanOrEqual(7);
   });
 
   it('wait for a slow name server if no other one replies', async () => {
