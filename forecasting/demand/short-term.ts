@@ -1,3 +1,4 @@
+import { sum } from '../../protocol/core/math/sum.ts';
 import { BURST_MODELS } from '../models/candidates.ts';
 import { type Combination, combine } from '../series/combination.ts';
 import { select } from '../series/selection.ts';
@@ -136,10 +137,4 @@ function relativeVariance(residuals: readonly Float64Array[], fitted: readonly F
   const weight = residuals.length / (residuals.length + 1);
   const own = scale > 0 ? Math.max(0, Math.min(4, excess / scale)) : UNPROVEN;
   return weight * own + (1 - weight) * UNPROVEN * 0.25;
-}
-
-function sum(values: Iterable<number>): number {
-  let total = 0;
-  for (const value of values) total += value;
-  return total;
 }

@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { lasts } from '../../protocol/core/clock-steps.ts';
 import { codeOf } from '../../protocol/core/errors.ts';
+import { sum } from '../../protocol/core/math/sum.ts';
 import type { Table } from '../../protocol/core/ports/database.ts';
 import type { Random } from '../../protocol/core/ports/random.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
@@ -150,7 +151,7 @@ export function evaluateNetwork(series: readonly Series[], network: Float64Array
       }
       judged += AHEAD;
     }
-    const total = totalOf(values);
+    const total = sum(values);
     if (judged < EVALUATION_HOURS || total <= 0) continue;
     tried++;
     sums.without += errors.without / judged / (total / n);
@@ -175,7 +176,7 @@ export function trainingSeries(history: Pick<History, 'established' | 'series'>,
     // The hour of the first request is not whole.
     const { start, stepMs, values } = trimmed(ring, region.first + ring.stepMs);
     if (values.length < HOURS_LEAST + EVALUATION_HOURS) continue;
-    const total = totalOf(values);
+    const total = sum(values);
     if (total < NETWORK_LEAST * values.length) continue;
     found.push({ series: { id: resource.key16 + region.region, startMs: start, stepMs, values }, total });
   }
@@ -183,12 +184,6 @@ export function trainingSeries(history: Pick<History, 'established' | 'series'>,
     .sort((a, b) => b.total - a.total || (a.series.id < b.series.id ? -1 : 1))
     .slice(0, SERIES_MAX)
     .map(({ series }) => series);
-}
-
-function totalOf(values: Series['values']): number {
-  let total = 0;
-  for (const value of values) total += value;
-  return total;
 }
 
 /** The object that the training thread exposes, see `worker.ts`. */

@@ -12,6 +12,7 @@ import {
   table,
 } from '../../../platform/terminal.ts';
 import { count, instant, integer, limit, list, nullable, number, text } from '../results/fields.ts';
+import { gaps } from '../results/requests.ts';
 import { method } from './method.ts';
 
 const tally = (description: string) =>
@@ -58,10 +59,7 @@ const result = v.object({
   total: count('Matching sites'),
   failing: count('Matching sites that fail'),
   unknownHosts: count('Requests for hosts that are in no site; 0 with `site`'),
-  unreachable: list(
-    v.string(),
-    'Names of the PoPs that are not included: unreachable, or of an older version',
-  ),
+  unreachable: gaps.unreachable,
   history: v.object({
     start: instant('Start of the first step'),
     stepMs: count('Length of a step, ms'),

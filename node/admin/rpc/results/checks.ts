@@ -3,6 +3,7 @@ import { CAUSES } from '../../../../protocol/admin/checks/messages.ts';
 import { VERDICTS } from '../../../../protocol/admin/checks/verdict.ts';
 import { bytes, counted, percent, printable, span } from '../../../platform/terminal.ts';
 import { boolean, choice, count, list, nullable, number, text } from './fields.ts';
+import { gaps } from './requests.ts';
 
 const finding = v.object({
   cause: choice([...CAUSES], 'Why the responses differ'),
@@ -65,10 +66,7 @@ const spotChecks = v.object({
 export const checkResults = v.object({
   trials: list(shadowRule, 'Rules and presets with `trial = true`, at all PoPs'),
   spotChecks: list(spotChecks, 'Spot checks of live rules, at all PoPs'),
-  unreachable: list(
-    v.string(),
-    'Names of the PoPs that are not included: unreachable, or of an older version',
-  ),
+  unreachable: gaps.unreachable,
 });
 
 export type CheckResults = v.InferOutput<typeof checkResults>;

@@ -1,3 +1,4 @@
+import { sum } from '../../../../protocol/core/math/sum.ts';
 import type { EventData } from '../../../../protocol/core/ports/events.ts';
 import { type ClientResult, hasFailed } from '../cluster/clients.ts';
 import type { DecisionComparison } from '../cluster/decision-log.ts';
@@ -101,7 +102,6 @@ export function report({ load, results, mirrors, copies, fetches, ...run }: Demo
   };
 }
 
-const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
 const pairOf = ({ pop, path }: Pick<MirrorRecord, 'pop' | 'path'>): string => `${pop} ${path}`;
 const countPairs = (mirrors: readonly MirrorRecord[]): number => new Set(mirrors.map(pairOf)).size;
 
