@@ -73,7 +73,8 @@ if (json) process.stdout.write(`${JSON.stringify(result)}\n`);
 // Without its peer, a run has no ratio.
 else if (!Number.isNaN(result.ratio)) {
   const { name, unit, ours, peer, ratio, runs } = result;
+  const short = (value: number) => Number(value.toPrecision(4));
   process.stdout.write(
-    `${name}: ${ours} ${unit} against ${peer}, ratio ${ratio.toFixed(2)} (runs: ${runs.join(', ')})\n`,
+    `${name}: ${short(ours)} ${unit} against ${short(peer)}, ratio ${ratio.toFixed(2)} (runs: ${runs.map(short).join(', ')})\n`,
   );
 }

@@ -62,6 +62,12 @@ export const startEdge = (origin: string) => printing('./http/edge.ts', [origin]
 /** Starts Node's own HTTP server with one body in memory. */
 export const startBare = (bytes: number) => printing('./http/bare.ts', [String(bytes)]);
 
+/** The same with `node:http2`. */
+export async function startBareHttp2(bytes: number): Promise<Served> {
+  const served = await printing('./http/bare.ts', [String(bytes), 'h2']);
+  return { ...served, url: served.url.replace('http:', 'https:') };
+}
+
 /** Starts the daemon as an operator would. `name` is that of its data directory, and `isSecure` enables TLS and HTTP/2. */
 export async function startPresage(
   directory: string,

@@ -1,7 +1,7 @@
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { byConnector, byH2load, byWrk, CONNECTIONS, HTTP1, HTTP2, type Loaded } from '../http-load.ts';
-import type { Served } from '../http-servers.ts';
+import { type Served, startBare, startBareHttp2 } from '../http-servers.ts';
 
 export interface Case {
   readonly name: string;
@@ -11,6 +11,8 @@ export interface Case {
   readonly kind: 'hit' | 'miss' | 'tls';
   /** The options of h2load with which the latency at half load is measured, if at all. */
   readonly paced?: readonly string[];
+  /** Starts Node's own server, if the case compares that too. */
+  readonly bare?: (bytes: number) => Promise<Served>;
   load(server: Served, directory: string, round: number): Promise<Loaded>;
 }
 
@@ -20,6 +22,7 @@ const hits = (name: string, bytes: number, kind: Case['kind'], headers: string[]
   name,
   bytes,
   kind,
+  ...(kind === 'hit' && { bare: startBare }),
   load: (server) => byWrk(server, `/${bytes}`, headers),
 });
 
@@ -27,6 +30,7 @@ const http2Hits = (name: string, bytes: number): Case => ({
   name,
   bytes,
   kind: 'tls',
+  bare: startBareHttp2,
   load: (server) => byH2load(server, `/${bytes}`),
 });
 

@@ -2,7 +2,6 @@ import { CONNECTIONS, type Loaded, p99At, warm } from '../http-load.ts';
 import {
   MEMORY_MB,
   type Served,
-  startBare,
   startEdge,
   startNginx,
   startOrigin,
@@ -89,7 +88,7 @@ export async function measureRepeated(directory: string) {
     const wanted = process.env.HTTP_CASES?.split(',');
     for (const each of CASES) {
       if (wanted && !wanted.some((word) => each.name.includes(word))) continue;
-      const bare = each.kind === 'hit' && (await begin(startBare(each.bytes)));
+      const bare = each.bare && (await begin(each.bare(each.bytes)));
       const servers = { ...(await (each.kind === 'tls' ? secure() : plain())), ...(bare && { bare }) };
       const measured = await measure(each, servers, origin.url, directory);
       say(`${each.name}: ${measured.ratioPerCpu.toFixed(2)} times nginx per CPU second`);
@@ -127,9 +126,9 @@ async function measure(
   const lists = <T>(): ByName<T[]> => Object.fromEntries(names.map((server) => [server, []]));
   const runs = lists<Loaded>();
   const originRequests = lists<number>();
-  for (const server of names) await warm(`${servers[server]!.url}/${bytes}`, bytes);
+  for (const server of names) if (server !== 'bare') await warm(`${servers[server]!.url}/${bytes}`, bytes);
   // These runs fill the caches. V8 needs two to compile the code.
-  for (const [n, server] of (['peer', 'ours', 'ours', 'preset', 'preset'] as const).entries())
+  for (const [n, server] of (['peer', 'ours', 'ours', 'preset', 'preset', 'bare', 'bare'] as const).entries())
     if (servers[server]) await load(servers[server]!, directory, ROUNDS + n);
   for (let round = 0; round < ROUNDS; round += 1) {
     for (const server of names) {
