@@ -62,6 +62,7 @@ export class Fill {
   readonly pace: Pace | undefined;
   /** Resolves when clients should get the stale response; see `OriginRequest.onLate`. */
   readonly late = Promise.withResolvers<void>();
+  isLate = false;
   readonly #awaited = Promise.withResolvers<void>();
 
   constructor(

@@ -48,7 +48,7 @@ import { validated } from './stripped-responses.ts';
 import { type Obtained, Upstream } from './upstream.ts';
 import { UrlRecords } from './url-records.ts';
 import { Waiters } from './waiters.ts';
-import { withdrawExpired } from './withdrawals.ts';
+import { isSuperseded, withdrawExpired } from './withdrawals.ts';
 
 // Request collapsing. A fill is one fetch into the cache, from a peer or the origin. Without collapsing, each client
 // that requests a cold URL would cause its own.
@@ -215,6 +215,7 @@ export class Fills {
 
   /** Lets a late fill renew its response after its clients have got the stale one. It may also hang, so no other joins it. */
   #goOn(fill: Fill): void {
+    fill.isLate = true;
     fill.waiters.retain();
     this.withdraw(fill);
     this.records.overdue(fill.key16, fill.outcome);
@@ -326,6 +327,8 @@ export class Fills {
     try {
       const obtained = await this.#upstream.obtain(fill, request);
       const { sent = request } = obtained;
+      const former = obtained.kind === 'fetched' && fill.isLate && request.stored;
+      if (former && (await isSuperseded(this.#context, former))) fill.invalidated = true;
       return await this.#validate(fill, sent, await this.removed.inPlaceOf(obtained, fill, sent));
     } catch (error) {
       const byParent = coded(error).data.discarded as Discarded | undefined;

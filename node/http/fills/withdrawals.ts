@@ -47,3 +47,9 @@ export async function withdrawExpired(
     common && withdrawExpired(context, resolved, context.stored(common), response, successor),
   ]);
 }
+
+/** Whether a response has been replaced or withdrawn. A late fetch for it must not undo that with older content. */
+export async function isSuperseded({ deps }: EdgeContext, { replica }: StoredResponse): Promise<boolean> {
+  const held = await deps.index.load(replica.key16);
+  return !held.some((one) => one.variant === replica.variant && one.receivedAt === replica.receivedAt);
+}

@@ -18,7 +18,7 @@ import { sharedRequest } from '../fills/requests.ts';
 import { isRevalidable } from '../fills/revalidations.ts';
 import { carriesSession, renewsSession } from '../fills/sessions.ts';
 import { validated } from '../fills/stripped-responses.ts';
-import { withdrawExpired } from '../fills/withdrawals.ts';
+import { isSuperseded, withdrawExpired } from '../fills/withdrawals.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { BORROWED } from '../origins/background.ts';
 import { discard } from '../origins/bodies.ts';
@@ -125,9 +125,11 @@ export class PassSender {
         (mayLeave && (await outcomes.staleIfLate(miss, pending, late.promise))) || (await pending);
       permit.signal.removeEventListener('abort', cancel);
       if ('response' in first) return await this.#received(pass, sending, first);
-      const renewed = unattended(miss.exchange, async (exchange) =>
-        this.#received({ ...pass, miss: { ...miss, exchange, isBackground: true } }, sending, await pending),
-      );
+      const renewed = unattended(miss.exchange, async (exchange) => {
+        const fetched = await pending;
+        if (stored && (await isSuperseded(this.#context, stored))) return void discard(fetched.response);
+        return this.#received({ ...pass, miss: { ...miss, exchange, isBackground: true } }, sending, fetched);
+      });
       fills.records.overdue(resolved.key16, renewed);
       return first;
     } catch (thrown) {

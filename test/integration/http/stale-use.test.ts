@@ -1,3 +1,4 @@
+import { setTimeout } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from 'vitest';
 import { begin, end, get, held, origin, under } from './fill-fixture.ts';
 import type { Handler } from './origin.ts';
@@ -87,6 +88,23 @@ describe.each([0, 1])('With %i threads', (threads) => {
     release();
     await expect.poll(() => String(held('/a')[0]?.headers)).toContain('max-age=600');
     expect([await text(headers), origin.seen.length]).toEqual(['new', 2]);
+  });
+
+  it.each([
+    [{}, 200],
+    [{}, 403],
+    [{ cookie: '_ga=1' }, 200],
+    [{ cookie: '_ga=1' }, 403],
+  ])('a late fetch for %j does not undo a newer %i', async (headers, status) => {
+    await store({ rule: RULED, lateMs: 50 });
+    const release = holdBack({ 'cache-control': 'max-age=600' });
+    expect(await text(headers)).toBe('old');
+    await expect.poll(() => origin.seen).toHaveLength(2);
+    origin.handler = sends(status, { 'cache-control': 'max-age=600' }, 'newest');
+    await expect.poll(() => text(headers)).toBe('newest');
+    release();
+    await setTimeout(200);
+    expect(await text(headers)).toBe('newest');
   });
 
   it('a client that has joined a hanging refresh gets the stale page once its own fetch is late', async () => {
