@@ -1,5 +1,6 @@
 import { isAnalyticsCookie } from '../../../protocol/sites/analytics-cookies.ts';
-import { cookieNamesIn, nameInSetCookie } from '../admission/lane.ts';
+import { pairOf } from '../../../protocol/sites/conditions.ts';
+import { cookieNamesIn } from '../admission/lane.ts';
 import { type Fields, firstOf, linesOf } from '../semantics/fields.ts';
 import { CREDENTIALS } from '../semantics/request-fields.ts';
 import { personalOf } from '../semantics/variants.ts';
@@ -23,10 +24,19 @@ export function carriesSession(
   );
 }
 
-/** Whether the client must get the cookies of a response. A request that has lost some may have begun a guest's session. */
-export function renewsSession(sent: SharedRequest | PersonalRequest, response: Fields): boolean {
+/**
+ * Whether the client must get the cookies of a response. A stripped request may have been taken for a guest's. Its response
+ * counts only if it changes a cookie that the origin got, and sets none of those that were `removed`.
+ */
+export function renewsSession(
+  sent: SharedRequest | PersonalRequest,
+  response: Fields,
+  removed: readonly string[] = [],
+): boolean {
   if (sent.lane !== 'personal' && !carriesSession(sent)) return false;
-  const names = linesOf(response, 'set-cookie').map(nameInSetCookie);
-  const isKept = (name: string) => cookieNamesIn(firstOf(sent.headers, 'cookie') ?? '').includes(name);
-  return names.length > 0 && (!sent.stripped || names.every(isKept));
+  const cookies = linesOf(response, 'set-cookie').map((line) => pairOf(line.replace(/;.*/, '')));
+  if (!sent.stripped) return cookies.length > 0;
+  const kept = new Map(firstOf(sent.headers, 'cookie')?.split(';').map(pairOf));
+  const isChanged = cookies.some(([name, value]) => kept.has(name) && kept.get(name) !== value);
+  return isChanged && !cookies.some(([name]) => removed.includes(name));
 }

@@ -147,7 +147,7 @@ export class PassSender {
     let fetched = received;
     fills.pauses.observe(resolved, sent.lines, response);
     // A second request would carry the session that has just ended.
-    const isRenewing = renewsSession(sent, response.headers);
+    const isRenewing = renewsSession(sent, response.headers, miss.exchange.request.removedCookies);
     const other = isFailure(response.status)
       ? outcomes.staleAfter(miss, response.status)
       : this.#mayBeKept(pass, response) && (await this.#kept(miss, fetched));
@@ -174,11 +174,12 @@ export class PassSender {
       );
     }
     if (sent.stripped) {
-      if (isRenewing && !resolved.effectiveRules.settings.ignore?.includes('set-cookie'))
-        return passedReply(this.#context, miss.exchange, fetched.response, {
-          why: miss.why,
-          detail: 'set-cookie',
-        });
+      if (isRenewing && !resolved.effectiveRules.settings.ignore?.includes('set-cookie')) {
+        // The response may be that of a guest, so the next request keeps its cookies.
+        markers.discarded(resolved, sent.stripped, 'inconclusive');
+        const source = { why: miss.why, detail: 'set-cookie' } as const;
+        return passedReply(this.#context, miss.exchange, fetched.response, source);
+      }
       const valid = await validated(this.#context, resolved, sent.stripped, fetched.response);
       if (typeof valid === 'string') {
         markers.discarded(resolved, sent.stripped, valid);

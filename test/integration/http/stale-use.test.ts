@@ -152,6 +152,23 @@ describe.each([0, 1])('With %i threads', (threads) => {
     expect(origin.seen).toHaveLength(2);
   });
 
+  it.each([
+    [['keyed=1; Path=/'], 'keyed=1; other=1'],
+    [['keyed=2', 'other=2'], 'keyed=1; other=1'],
+    [['keyed=2'], 'keyed=1'],
+    [['keyed=2', 'csrf=1'], 'keyed=1'],
+  ])('a stripped request that is answered with %j gets the response to %s', async (cookies, expected) => {
+    const cookie = 'keyed=1; other=1';
+    await begin(
+      (seen, response) => void response.writeHead(200, { 'set-cookie': cookies }).end(seen.headers.cookie),
+      {
+        threads,
+        site: { rules: [{ name: 'site', stripCookies: true, key: { cookies: ['keyed'] } }] },
+      },
+    );
+    expect([await text({ cookie }), await text({ cookie })]).toEqual([expected, cookie]);
+  });
+
   it('an authorized client gets the session that comes with an error', async () => {
     await store({ rule: { authorize: 'origin', ...RULED }, headers: ANN });
     origin.handler = sends(503, { 'set-cookie': 'session=next' });
