@@ -34,7 +34,7 @@ export function storyOf(
   const expected = decided?.agreed?.regions.reduce((sum, region) => sum + region.expected / 1000, 0);
   if (expected) {
     const requests = counted(Number(expected.toPrecision(2)), 'request');
-    const text = `The PoPs agreed on the latest forecast: ${requests} in ${span(parts.operator.charters.current().horizonMs)}.`;
+    const text = `The latest forecast is ${requests} in ${span(parts.operator.charters.current().horizonMs)}.`;
     story.push({ at: realTime(parts, planned.madeAt), text });
   }
   return story.sort((a, b) => a.at - b.at);

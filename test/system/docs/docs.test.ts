@@ -115,6 +115,7 @@ it('makes the first request a hit in docs/start/prediction.md', async () => {
     // A step is repeated until its output matches, so only the counts prove that the hit was the first request.
     'presage gain --json > ~/gain.json',
     'cp origin.log ~',
+    'presage explain http://www.example.net/menu.pdf > ~/explain.txt',
   ];
   const { code, output } = await run(await withFreePorts(script.join('\n')));
   expect(code, output).toBe(0);
@@ -124,5 +125,6 @@ it('makes the first request a hit in docs/start/prediction.md', async () => {
     uses: 1,
     replaced: { originBytes: 50_000 },
   });
+  expect(saved('explain.txt')).toContain('decision: this PoP expects');
   expect(saved('origin.log').match(/GET \/menu\.pdf/g)).toHaveLength(1);
 });

@@ -296,7 +296,7 @@ function agreedSteps(
   }
   return agreed.regions.map(({ region, expected }) => {
     const requests = expected / MILLI;
-    const verdict = `the PoPs agree to expect ${requests.toFixed(1)} requests from ${region}; ${use}`;
+    const verdict = `${isAlone ? 'this PoP expects' : 'the PoPs agree to expect'} ${requests.toFixed(1)} requests from ${region}; ${use}`;
     return {
       step: 'decision',
       verdict,
