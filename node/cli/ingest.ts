@@ -79,6 +79,8 @@ export async function ingest(
       await send();
     }
   } catch (error) {
+    // The counts show how far an import got, and would look like a success if it never began.
+    if (total.accepted + total.refused === 0 && !options.json) throw error;
     failed = error;
   }
   if (outdated > 0)

@@ -224,6 +224,14 @@ describe('ingest', () => {
     expect(err).toBe(`${plain}:4501: not in a known log format\n`);
   });
 
+  it('prints no counts if no daemon runs', async () => {
+    const { code, out, err } = await run(['ingest', '-', '--data-dir', join(directory, 'none')], {
+      stdin: LINE,
+    });
+    expect(code).not.toBe(0);
+    expect([out, err]).toEqual(['', expect.stringContaining('RPC_')]);
+  });
+
   it('reads standard input, but fails on missing or entirely malformed input', async () => {
     const piped = await run(['ingest', '-'], { stdin: LINE + LINE });
     expect([piped.code, piped.out]).toEqual([
