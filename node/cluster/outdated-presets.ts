@@ -16,7 +16,7 @@ export function* presetProblems(sites: readonly Pick<Site, 'id' | 'preset'>[]): 
       yield problem(
         'PRESET_OUTDATED',
         `the preset ${preset.name} has been corrected since it was signed for the site ${id}`,
-        'sign a higher version with `presage keys charter` of the newest release',
+        'run `presage apply operator/charter.toml` with the newest release',
         id,
       );
 }

@@ -133,7 +133,7 @@ describe('Presets', () => {
       preset: { name, rules: [{ name: 'a', lifetime: '1h' }] },
     });
     expect([...presetProblems([current, signed('later'), signed('static')])].map(printProblem)).toEqual([
-      expect.stringContaining('the preset static has been corrected'),
+      expect.stringMatching(/the preset static has been corrected.*`presage apply /),
     ]);
   });
 
