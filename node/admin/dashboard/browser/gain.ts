@@ -46,7 +46,7 @@ const rowOf = (name: MarkupContent, { replicated, replaced, ...one }: Figures): 
     number(one.requests),
     duration(one.waitMs),
     duration(one.savedMs),
-    percent(one.savedShare),
+    percent(one.savedShare, 1),
     signed(replicated.originBytes - replaced.originBytes),
     signed(replicated.peerBytes - replaced.peerBytes),
   ],

@@ -141,13 +141,15 @@ export function gainSummary(all: Figures): string {
   const { savedShare, savedMs, kinds, replicated, uses } = all;
   if (replicated.peerBytes + replicated.originBytes + uses === 0)
     return 'Nothing was gained, because nothing was replicated ahead of a request.';
-  const percentage = Math.round(100 * savedShare);
+  // 100 % would mean that clients did not wait at all.
+  const saved = Math.min(99, 100 * savedShare);
+  const percentage = Math.round(saved);
   if (percentage === 0)
     return `Nothing was gained: clients waited as long as without replication. ${costOf(all)}`;
   const causes = [...Map.groupBy(kinds, ({ kind }) => CAUSES[kind])]
     .map(([cause, some]) => ({
       cause,
-      points: Math.round((100 * savedShare * some.reduce((sum, one) => sum + one.savedMs, 0)) / savedMs),
+      points: Math.round((saved * some.reduce((sum, one) => sum + one.savedMs, 0)) / savedMs),
     }))
     .sort((a, b) => b.points - a.points)
     .filter(({ points }, index) => points > 0 || index === 0);

@@ -34,6 +34,10 @@ describe('The account of replication', () => {
     expect(ledger.report({ site: null, lastDay: DAY, days: 1 }).days).toEqual([{ uses: 3 }]);
   });
 
+  it('does not round a gain up to 100 %', () => {
+    expect(gainSummary(gainFigures({ waitMs: 4, uses: 1, forecast: 996 }))).toContain('about 99 % less');
+  });
+
   it('names the causes of a gain, and only the unused bytes as its cost', () => {
     const bytes = {
       originBytes: 103,
