@@ -218,9 +218,9 @@ const KINDS = {
     effect: 'Damaged responses are fetched again.',
     isUnlisted: true,
   },
-  DISK_ERRORS: { meaning: 'A read or write has failed in the last two minutes.', isUnlisted: true },
+  DISK_ERRORS: { meaning: 'A disk operation has failed in the last two minutes.', isUnlisted: true },
   DISK_SLOW: {
-    meaning: 'Two test writes in a row have taken over 500 ms, or one hangs.',
+    meaning: 'Two tests of a disk in a row have taken over 500 ms, or one hangs.',
     effect: 'Purges and responses from the disk are slow.',
     isUnlisted: true,
   },

@@ -13,7 +13,7 @@ export const LIMITS = {
   'request.head': limit(
     'bytes',
     '16 KiB',
-    'Head of a request, with at most 128 lines and a target of 8 KiB. Larger ones get 431.',
+    'Headers of a request, with at most 128 lines and a target of 8 KiB. Larger ones get 431.',
   ),
   'request.key': limit('bytes', '2 KiB', 'Host, path and query. Responses for longer URLs are not stored.'),
   'request.variant': limit(
@@ -45,7 +45,7 @@ export const LIMITS = {
   'connection.head': limit(
     'ms',
     '10 s',
-    'Time for a TLS handshake, and for the head of a request. The connection is then closed.',
+    'Time for a TLS handshake, and for the headers of a request. The connection is then closed.',
   ),
   'connection.idle': limit(
     'ms',

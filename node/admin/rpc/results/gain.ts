@@ -44,7 +44,7 @@ const bySource = (description: string) =>
 const figures = {
   requests: count('Client requests'),
   waitMs: count(
-    'Time that clients did wait at the PoP, ms: for the head of a response, and for the body of a miss',
+    'Time that clients did wait at the PoP, ms: for the headers of a response, and for the body of a miss',
   ),
   savedMs: count('Estimate of the time that they would also have waited without replication, ms'),
   savedShare: number('`savedMs` ÷ (`waitMs` + `savedMs`)'),
