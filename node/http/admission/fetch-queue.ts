@@ -7,7 +7,7 @@ import { Turns } from './turns.ts';
 // seconds. Purges and votes would be late, peers would take the PoP for dead, and most clients would leave before their
 // response.
 //
-// So each turn begins only a few fetches, and the others wait here. A burst, such as an installation of 2,000 packages,
+// So each turn begins only a few fetches, and the others wait here. A short burst, such as an installation of packages,
 // is served in order. A queue that stands for seconds shows more misses than the PoP can take. It then gets a limit, and
 // the surplus is refused before it costs anything.
 //
