@@ -7,7 +7,7 @@ import { createServer, isIPv6 } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import type { KeptSocket } from '../config/listeners.ts';
-import { descriptorIn, type SocketAddress, type SocketCalls, socketCalls } from '../platform/socket-calls.ts';
+import { type SocketAddress, type SocketCalls, socketCalls } from '../platform/socket-calls.ts';
 import { clearSocket } from '../platform/unix-socket.ts';
 import { isPortTaken } from './listen-error.ts';
 
@@ -192,4 +192,13 @@ async function bind(address: WantedSocket, calls: SocketCalls): Promise<number> 
   } finally {
     socket.close();
   }
+}
+
+/** Node has no public way to the descriptor of a socket. */
+function descriptorIn(socket: object): number {
+  const state = Object.getOwnPropertySymbols(socket).find(
+    ({ description }) => description === 'state symbol',
+  );
+  const handle = state ? Reflect.get(socket, state).handle : Reflect.get(socket, '_handle');
+  return handle.fd;
 }

@@ -51,15 +51,6 @@ export async function descriptorOf({ fd }: KeptSocket): Promise<number> {
   return calls.duplicate(fd);
 }
 
-/** Node has no public way to the descriptor of a socket. */
-export function descriptorIn(socket: object): number {
-  const state = Object.getOwnPropertySymbols(socket).find(
-    ({ description }) => description === 'state symbol',
-  );
-  const handle = state ? Reflect.get(socket, state).handle : Reflect.get(socket, '_handle');
-  return handle.fd;
-}
-
 async function load(): Promise<SocketCalls | undefined> {
   const [fcntl, getsockname, getsockopt, shutdown, close, socket, sendmsg] = await Promise.all(
     [

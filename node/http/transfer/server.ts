@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto';
-import { type AddressInfo, Socket } from 'node:net';
+import type { AddressInfo, Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { codeOf, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import { type BlobHash, isBlobHash, type PopId } from '../../../protocol/core/ids.ts';
@@ -13,11 +13,9 @@ import type { Head } from '../http1/request-head.ts';
 import type { ArrivingChunk } from './arriving-chunk.ts';
 import type { ChunkBuffers } from './buffers.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
-import type { TransferAddress } from './connection.ts';
 import { PEER_IDLE_MS, ServedTransfer } from './served-connection.ts';
 import { SharedFiles } from './shared-files.ts';
 import { checkToken } from './token.ts';
-import type { HandedSockets } from './waiting-port.ts';
 
 /** Maximum connections per peer. */
 const PEER_CONNECTIONS = 16;
@@ -86,12 +84,11 @@ export class TransferServer {
   }
 
   /** Listens and returns the port. Throws system errors such as `EADDRINUSE`. */
-  async listen(at: TransferAddress | HandedSockets): Promise<number> {
+  async listen(host: string, port: number): Promise<number> {
     await new Promise<void>((resolve, reject) => {
       this.#server.once('error', reject);
-      this.#server.listen('listening' in at ? { fd: at.listening } : at, resolve);
+      this.#server.listen(port, host, resolve);
     });
-    for (const fd of 'accepted' in at ? at.accepted : []) this.#server.emit('connection', new Socket({ fd }));
     return (this.#server.address() as AddressInfo).port;
   }
 

@@ -12,7 +12,6 @@ import { ChunkBuffers } from './buffers.ts';
 import { PeerConnection, type TransferAddress } from './connection.ts';
 import { type ServerOptions, TransferServer } from './server.ts';
 import { SharedFiles } from './shared-files.ts';
-import type { HandedSockets } from './waiting-port.ts';
 
 /** Number of pending requests per connection at which another connection is opened. */
 const LOAD_MAX = 2;
@@ -51,11 +50,11 @@ export class TransferThread {
   #options: ServerOptions | undefined;
   #server: TransferServer | undefined;
 
-  /** Serves peers at an address, or on the sockets of the main thread. Returns the port. */
+  /** Serves peers at an address; returns the port. */
   async start(
     options: ServerOptions,
     peers: readonly TransferPeer[],
-    listen: TransferAddress | HandedSockets | undefined,
+    listen: TransferAddress | undefined,
   ): Promise<number | TransferFailure> {
     this.#options = options;
     this.#server = new TransferServer(options, {
@@ -66,7 +65,7 @@ export class TransferThread {
     });
     for (const peer of peers) this.admit(peer);
     try {
-      return listen ? await this.#server.listen(listen) : 0;
+      return listen ? await this.#server.listen(listen.host, listen.port) : 0;
     } catch (error) {
       return { code: 'CONFIG_INVALID', message: (error as Error).message };
     }

@@ -16,11 +16,10 @@ import type { TransferAddress } from './connection.ts';
 import type { ServerOptions } from './server.ts';
 import type { TransferPeer, TransferThread } from './thread.ts';
 import { issueToken } from './token.ts';
-import { WaitingPort } from './waiting-port.ts';
 
 // Transfers blobs between PoPs over HTTPS, on a port of their own. Bulk data would compete with clients and consensus
-// for the main thread, so a worker thread does this work. It takes 19 MiB, so it starts with the first transfer or
-// connection. It is restarted if it dies.
+// for the main thread, so a worker thread does this work. It starts with the PoP, because the first transfer often
+// comes with a crowd, when processor time is short. It is restarted if it dies.
 //
 // PoP A wants a blob that B stores. Over libp2p, B gives A a token (`permit`). A then requests the chunks from B's
 // transfer port, as ranges of `GET /HASH`. The longer the round trip, the more connections A uses, up to four. B can
@@ -65,9 +64,8 @@ export class HttpsTransfers implements Transfers {
   readonly #peers = new Map<PopId, TransferPeer>();
   readonly #problems = new Map<PopId, ErrorCode>();
   #listen: TransferAddress | undefined;
-  #port: WaitingPort | undefined;
+  /** Undefined while a dead thread awaits its replacement. */
   #thread: Thread<TransferThread> | undefined;
-  #hasStarted = false;
   #closed = false;
   #cancelReport: (() => void) | undefined;
 
@@ -81,7 +79,7 @@ export class HttpsTransfers implements Transfers {
   /** Throws `CONFIG_INVALID` if the address cannot be listened on. */
   static async start(options: TransferOptions, deps: TransferDeps): Promise<HttpsTransfers> {
     const transfers = new HttpsTransfers(options, deps);
-    if (options.listen) await transfers.#open(options.listen);
+    await transfers.#start();
     return transfers;
   }
 
@@ -108,14 +106,11 @@ export class HttpsTransfers implements Transfers {
   permit(pop: PopId, content: BlobHash): string {
     const peer = this.#peers.get(pop);
     if (!peer) throw new PresageError('PEER_UNKNOWN', 'the record of the peer names no certificate');
-    this.#demand();
     return issueToken(this.#options.secret, peer.fingerprint, content);
   }
 
   prepare(pop: PopId): void {
-    void this.#demand()
-      ?.remote.prepare(pop, this.#connectionsTo(pop))
-      .catch(() => undefined);
+    void this.#thread?.remote.prepare(pop, this.#connectionsTo(pop)).catch(() => undefined);
   }
 
   async fetch(
@@ -125,7 +120,7 @@ export class HttpsTransfers implements Transfers {
     signal?: AbortSignal,
     forwardable?: () => void,
   ): Promise<number> {
-    const remote = this.#demand()?.remote;
+    const remote = this.#thread?.remote;
     if (!remote) throw new PresageError('WORKER_FAILED');
     const fetching = remote.fetch(pop, this.#connectionsTo(pop), token, chunk);
     // If the thread fails, so does the fetch.
@@ -156,29 +151,15 @@ export class HttpsTransfers implements Transfers {
     this.#cancelReport?.();
     await this.#thread?.remote.close().catch(() => undefined);
     await this.#thread?.terminate();
-    this.#port?.close();
-    this.#port = undefined;
   }
 
   #connectionsTo(pop: PopId): number {
     return Math.min(CONNECTIONS_MAX, 1 + Math.floor((this.#deps.roundTripMs(pop) ?? 0) / FILLED_MS));
   }
 
-  async #open(address: TransferAddress): Promise<void> {
-    this.#port = await WaitingPort.open(address, () => this.#demand());
-    this.#listen = { ...address, port: this.#port?.port ?? (await this.#start()) };
-  }
-
-  /** Returns the thread, which the first call starts. It is undefined while a dead one awaits its replacement. */
-  #demand(): Thread<TransferThread> | undefined {
-    if (!this.#hasStarted && !this.#closed) this.#start().catch((error: unknown) => this.#replace(error));
-    return this.#thread;
-  }
-
-  /** Returns the number of the port. The thread takes calls immediately, and runs them once it has started. */
-  async #start(): Promise<number> {
-    this.#hasStarted = true;
-    const listen = this.#port?.handOver() ?? this.#listen;
+  /** The thread takes calls immediately, and runs them once it has started. */
+  async #start(): Promise<void> {
+    const listen = this.#listen;
     const thread = (this.#deps.startThread ?? startTransferThread)();
     this.#thread = thread;
     const port = await thread.remote.start(this.#options, [...this.#peers.values()], listen).catch(coded);
@@ -187,12 +168,12 @@ export class HttpsTransfers implements Transfers {
       await thread.terminate();
       throw new PresageError(port.code, `p2p.transfer: ${port.message}`);
     }
+    this.#listen = listen && { ...listen, port };
     this.#scheduleReport();
     thread.died.catch((error: unknown) => {
       this.#thread = undefined;
       this.#replace(error);
     });
-    return port;
   }
 
   #replace(error: unknown): void {

@@ -57,7 +57,7 @@ describe('HttpsTransfers', () => {
     await client.blobs.delete(manifest.hash);
   });
 
-  it('serves the connection that starts its thread, and frees the port when it closes', async () => {
+  it('serves connections from its start, and frees the port when it closes', async () => {
     const pop = await openTransferPop(9);
     const address = { ...pop.transfers.address!, rejectUnauthorized: false };
     const sockets = [connect(address), connect(address)];
@@ -162,8 +162,7 @@ describe('HttpsTransfers', () => {
     };
     const pop = await openTransferPop(3, { startThread: start });
     introduce(pop, server);
-    expect(threads).toEqual([]);
-    pop.transfers.prepare(server.pop);
+    expect(threads).toHaveLength(1);
     await threads[0]?.terminate();
     await until('the thread is replaced', () => threads.length === 2);
     for (let failed = true; failed; ) {
