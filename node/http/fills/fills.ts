@@ -327,8 +327,9 @@ export class Fills {
     try {
       const obtained = await this.#upstream.obtain(fill, request);
       const { sent = request } = obtained;
-      const former = obtained.kind === 'fetched' && fill.isLate && request.stored;
-      if (former && (await isSuperseded(this.#context, former))) fill.invalidated = true;
+      const late = fill.isLate && obtained.kind === 'fetched' && obtained.fetched;
+      if (late && request.stored && (await isSuperseded(this.#context, request.stored, late)))
+        fill.invalidated = true;
       return await this.#validate(fill, sent, await this.removed.inPlaceOf(obtained, fill, sent));
     } catch (error) {
       const byParent = coded(error).data.discarded as Discarded | undefined;

@@ -2,7 +2,7 @@ import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import { commonVariant, type Replica } from '../../../protocol/core/replica.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import type { StoredResponse } from '../cache/stored-response.ts';
+import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { OriginHead } from '../origins/origin.ts';
 
 /** Statuses that tell what has become of a resource. Others concern one request, or the state of the origin. */
@@ -48,8 +48,12 @@ export async function withdrawExpired(
   ]);
 }
 
-/** Whether a response has been replaced or withdrawn. A late fetch for it must not undo that with older content. */
-export async function isSuperseded({ deps }: EdgeContext, { replica }: StoredResponse): Promise<boolean> {
+/** Whether a response has been withdrawn, or replaced by a newer one than that of a `late` fetch, which must not undo this. */
+export async function isSuperseded(
+  { deps }: EdgeContext,
+  { replica }: StoredResponse,
+  late: Fetched,
+): Promise<boolean> {
   const held = await deps.index.load(replica.key16);
-  return !held.some((one) => one.variant === replica.variant && one.receivedAt === replica.receivedAt);
+  return !held.some((one) => one.variant === replica.variant && one.requestedAt <= late.requestedAt);
 }

@@ -127,7 +127,8 @@ export class PassSender {
       if ('response' in first) return await this.#received(pass, sending, first);
       const renewed = unattended(miss.exchange, async (exchange) => {
         const fetched = await pending;
-        if (stored && (await isSuperseded(this.#context, stored))) return void discard(fetched.response);
+        if (stored && (await isSuperseded(this.#context, stored, fetched)))
+          return void discard(fetched.response);
         return this.#received({ ...pass, miss: { ...miss, exchange, isBackground: true } }, sending, fetched);
       });
       fills.records.overdue(resolved.key16, renewed);
