@@ -63,7 +63,7 @@ export class OwnDeletions {
     const index = this.#index;
     await index.listed;
     const writes = [...this.#pending];
-    // The request may still be reading them, or have missed them while the table loaded.
+    // The request may still be reading them.
     const unchecked = writes.filter(([, { before }]) => before !== NEVER);
     await forEachOf(unchecked, DROPS_AT_ONCE, async ([key16, write]) => {
       for (const { requestedAt, variant } of [...(await index.loadWritten(key16, true))])

@@ -50,7 +50,10 @@ async function start(
   const areHits = async (paths: readonly string[]): Promise<boolean> => {
     const hits = paths.map(async (path) => {
       const { body, headers } = await send(path);
-      expect(body.equals(bodyOf(path, origin.versions.get(path) ?? 1, origin.sizeOf(path))), path).toBe(true);
+      expect(
+        body.equals(bodyOf(path, origin.versions.get(path) ?? 1, origin.sizeOf(path))),
+        `${path}: ${headers['cache-status']}`,
+      ).toBe(true);
       return headers['cache-status']?.includes('; hit');
     });
     return (await Promise.all(hits)).every(Boolean);
@@ -115,7 +118,8 @@ describe.runIf(installed('cc'))('A PoP whose disk hangs', () => {
       await areHits([...read, ...filesOf('new')]);
       await until('the disk is named', isNamed);
       for (const path of written) origin.versions.set(path, 2);
-      await Promise.all(written.map((path) => send(path, 'PUT')));
+      for (const { status } of await Promise.all(written.map((path) => send(path, 'PUT'))))
+        expect(status).toBe(200);
       await areHits([...read, ...filesOf('new'), ...filesOf('later')]);
       if (names.length > 1) await until('the other disk stores', () => areHits(filesOf('later')));
 

@@ -239,7 +239,7 @@ export class ReplicaStore implements ReplicaIndex {
   async #load(key16: Key16, isForOneUse: boolean, isWritten = false): Promise<readonly HeldReplica[]> {
     let entries: readonly Entry[] = [];
     try {
-      entries = await this.#entries.get(key16);
+      entries = await this.#entries.get(key16, isWritten);
     } catch (error) {
       this.#world.metrics.count('errors_total', { code: codeOf(error, 'STORE_IO') });
       if (isWritten) this.#entries.discard(key16);

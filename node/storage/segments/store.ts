@@ -237,9 +237,10 @@ export class SegmentStore implements Entries {
     if (!this.#isLoading) await this.#evictors[disk]?.free(bytes);
   }
 
-  async get(key16: Key16): Promise<readonly Entry[]> {
+  async get(key16: Key16, isWritten = false): Promise<readonly Entry[]> {
     const tag = tagOf(key16);
     if (this.#isLoading && this.#table.withTag(tag).length === 0) await this.#waitForTable();
+    if (isWritten && this.#isLoading) this.#discarded.add(tag);
     for (let reads = 1; ; reads += 1) {
       const places = this.#table.withTag(tag);
       const found = await Promise.all(places.map((place) => this.#read(place)));

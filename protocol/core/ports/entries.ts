@@ -111,8 +111,11 @@ export interface Entries {
   tags(from: number, to: number): number[];
   /** A random entry. */
   random(): EntrySummary | undefined;
-  /** All variants of a resource. Damaged entries are missing. Throws `STORE_IO`. */
-  get(key16: Key16): Promise<readonly Entry[]>;
+  /**
+   * All variants of a resource. Damaged entries are missing, and so are those that the table has not loaded yet. With
+   * `isWritten`, it never loads them, because the caller could not end them. Throws `STORE_IO`.
+   */
+  get(key16: Key16, isWritten?: boolean): Promise<readonly Entry[]>;
   /** Like `get`, or `undefined` if that would have to wait. */
   getNow(key16: Key16): readonly Entry[] | undefined;
   readonly shared: SharedEntries;

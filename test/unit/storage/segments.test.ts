@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { DiskSet } from '../../../node/storage/disks/disk-set.ts';
-import { logName } from '../../../node/storage/segments/segment.ts';
+import { indexName, logName } from '../../../node/storage/segments/segment.ts';
 import { SegmentStore, type SegmentStoreOptions } from '../../../node/storage/segments/store.ts';
 import { BlobTable } from '../../../protocol/core/blob-table.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
@@ -48,6 +48,7 @@ const openDisk = (disk = virtual): Disk =>
 
 async function open(
   options: Partial<SegmentStoreOptions & { disk: Disk; budgetBytes: number }> = {},
+  isLoaded = true,
 ): Promise<SegmentStore> {
   const store = await SegmentStore.open({
     folders: options.folders ?? [options.disk ?? openDisk()],
@@ -61,7 +62,7 @@ async function open(
     policy: usePolicy,
     ...options,
   });
-  while (store.countOf('0'.repeat(32) as Key16) > 0) await clock.advance(1);
+  while (isLoaded && store.countOf('0'.repeat(32) as Key16) > 0) await clock.advance(1);
   return store;
 }
 
@@ -329,6 +330,28 @@ describe('SegmentStore', () => {
     const second = await open({ policy: { ...usePolicy, now: () => USE_HALF_LIFE_MS } });
     await expect.poll(() => second.random()).toMatchObject({ uses: 4, idleMs: USE_HALF_LIFE_MS });
     await second.close();
+  });
+
+  it('never lists an entry that a write has looked for before the table had it', async () => {
+    const former = await open();
+    for (const key16 of [PAGE, IMAGE]) await former.put(key16, text('old'), text('body'));
+    await former.close();
+    const [disk, readable] = [openDisk(), Promise.withResolvers<void>()];
+    const slow: Disk = {
+      ...disk,
+      async open(name) {
+        if (name === indexName(1)) await readable.promise;
+        return disk.open(name);
+      },
+    };
+    const store = await open({ disk: slow }, false);
+    const found = Promise.all([store.get(PAGE, true), store.get(IMAGE)]);
+    await clock.advance(2_000);
+    expect(await found).toEqual([[], []]);
+    readable.resolve();
+    await store.loaded;
+    expect(textsOf(await store.get(IMAGE))).toEqual(['old body']);
+    expect(await store.get(PAGE)).toEqual([]);
   });
 
   it('loads a full table from a log with many more deletions', async () => {
