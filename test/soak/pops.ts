@@ -47,7 +47,7 @@ export class Pops {
     writeFileSync(pem, `${ONE.certificate}\n${ONE.key}\n`, { mode: 0o600 });
     mkdirSync(join(directory, 'heaps'));
     Object.assign(process.env, {
-      NODE_OPTIONS: `${process.env.NODE_OPTIONS ?? ''} --expose-gc --import ${import.meta.resolve('./heap-probe.ts')}`,
+      NODE_OPTIONS: `${process.env.NODE_OPTIONS ?? ''} --expose-gc --import ${import.meta.resolve('./heap-probe.mjs')}`,
       SOAK_HEAPS: join(directory, 'heaps'),
       SOAK_HEAP_MS: heapMs,
     });

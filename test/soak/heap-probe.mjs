@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { threadId } from 'node:worker_threads';
 
 // Every thread of the daemons loads this file. The heap in their metrics includes garbage, which would hide a leak.
+// It is not TypeScript, because each thread would then load a compiler, whose memory counts toward the limit.
 const file = join(process.env.SOAK_HEAPS ?? '', `${process.pid}-${threadId}.json`);
 
 setInterval(() => {
