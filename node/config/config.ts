@@ -242,9 +242,10 @@ function fitCaches(values: Map<ConfigPath, unknown>, entries: readonly ConfigEnt
     ({ key, source }) => source === 'default' && CACHE_KEYS.some((one) => one === key),
   );
   const smallest = new Map([...values, ...unset.map(({ key }) => [key, LEAST_CACHE_BYTES] as const)]);
-  const bytes = fittedCacheBytes(nest(smallest), totalBytesOf(nest(values)));
   return entries.map((entry) => {
-    if (!unset.includes(entry) || Number(values.get(entry.key)) <= bytes) return entry;
+    if (!unset.includes(entry)) return entry;
+    const bytes = fittedCacheBytes(entry.key, nest(smallest), totalBytesOf(nest(values)));
+    if (Number(values.get(entry.key)) <= bytes) return entry;
     values.set(entry.key, bytes);
     return { ...entry, value: printSize(bytes) };
   });

@@ -7,10 +7,12 @@ interface Sizes {
 }
 
 const MIB = 1024 * 1024;
-/** Resident memory of a PoP with full tables but without caches, of each further thread, and of each place in the index. */
+/** Resident memory of a PoP without caches, of each further thread, and of each place in the index. */
 const BASE_BYTES = 256 * MIB;
 const THREAD_BYTES = 48 * MIB;
 const OBJECT_BYTES = 16;
+/** What a busy member adds: compiled code, the lists of its peers, and forecasts. The minimum does not demand it. */
+const BUSY_BYTES = 96 * MIB;
 /** An HTTP thread also holds prepared responses and cached bodies. */
 const HTTP_THREAD_BYTES = 96 * MIB;
 const THREADS_MAX = 64;
@@ -48,8 +50,13 @@ export function httpWorkers(sizes: Sizes, cores: number, totalBytes: number): nu
   return Math.max(0, Math.min(Math.max(1, cores - 1), fitting, THREADS_MAX));
 }
 
+/** Whether a busy member has the memory for a thread that only saves time. */
+export const hasRoomForThread = (sizes: Sizes, totalBytes: number): boolean =>
+  leastMemory(sizes) + BUSY_BYTES + THREAD_BYTES <= totalBytes;
+
 /** Returns the maximum size of a cache that is not set. In `smallest`, these caches have `LEAST_CACHE_BYTES`. */
-export function fittedCacheBytes(smallest: Sizes, totalBytes: number): number {
-  const spare = totalBytes - leastMemory(smallest);
+export function fittedCacheBytes(key: string, smallest: Sizes, totalBytes: number): number {
+  // Bodies yield first, because the disk has them too.
+  const spare = totalBytes - leastMemory(smallest) - (key === 'storage.memory' ? BUSY_BYTES : 0);
   return FITTED.leastBytes + MIB * Math.floor((FITTED.share * Math.max(0, spare)) / MIB);
 }

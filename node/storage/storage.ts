@@ -38,6 +38,7 @@ import type { Sites } from '../../protocol/sites/sites.ts';
 import type { Identity } from '../cluster/identity.ts';
 import { machineBytes } from '../config/cgroups.ts';
 import type { Config } from '../config/config.ts';
+import { hasRoomForThread } from '../config/memory.ts';
 import { trackedResources } from '../config/tracked.ts';
 import type { BlobPlace } from './blobs/chunk-file.ts';
 import { diskError } from './blobs/files.ts';
@@ -181,7 +182,7 @@ export async function openDatabase(config: Config, deps: Pick<World, 'log' | 'me
 
 /** Prepares the real files of a store. `place` lets other threads read its blobs. Throws `STORE_*`. */
 export async function openStoreFiles(
-  config: Pick<Config, 'dataDir' | 'storage'>,
+  config: Pick<Config, 'dataDir' | 'storage' | 'memory' | 'http' | 'dns'>,
   { privateKey, storageKey = privateKey }: Pick<Identity, 'privateKey' | 'storageKey'>,
   deps: Pick<World, 'clock' | 'log' | 'metrics' | 'random'>,
 ): Promise<StoreFiles & { readonly place: BlobPlace }> {
@@ -195,6 +196,7 @@ export async function openStoreFiles(
   const sizes = {
     memoryBytes: Math.floor(storage.memory * (1 - SMALL_SHARE)),
     maxObjectBytes: storage.maxObject,
+    hashesInThread: hasRoomForThread(config, config.memory.total ?? machineBytes()),
   };
   return {
     disks,

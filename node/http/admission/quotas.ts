@@ -221,8 +221,10 @@ export class Quotas {
   #checkMemory(own: number): void {
     const { memory } = this.#deps;
     if (!memory) return;
+    // So few requests are not what has filled the memory, and the reserve has room for them.
+    const guaranteed = memory.isExhausted ? GUARANTEED.perNetwork : GUARANTEED.total;
     const isShort =
-      (own >= GUARANTEED.perNetwork && own * REQUEST_BYTES_MAX >= memory.spareBytes) ||
+      (own >= guaranteed && own * REQUEST_BYTES_MAX >= memory.spareBytes) ||
       (this.#total >= GUARANTEED.total &&
         own > 0 &&
         this.#total * REQUEST_BYTES_USUAL >= memory.spareBytes) ||

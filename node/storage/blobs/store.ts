@@ -41,6 +41,8 @@ export interface BlobOptions {
   readonly memoryBytes: number;
   /** Maximum size of a blob. Writing a larger one throws `CONTENT_TOO_LARGE`. */
   readonly maxObjectBytes: number;
+  /** Whether large bodies go to a `HashThread`, as they do by default. */
+  readonly hashesInThread?: boolean;
   /** Key for encrypted blobs. The default is a random key, which makes them unreadable after a restart. */
   readonly encryptionKey?: Uint8Array;
 }
@@ -209,7 +211,8 @@ class FileBlobs implements Blobs {
     const path = this.#disks[disk]!.files.temp(name);
     const cipher = options?.encrypted ? new ChunkCipher(this.#encryptionKey) : undefined;
     // Only a large body has a follower.
-    const hasher = follower ? this.#hashing.hasher() : new ChunkHasher();
+    const { hashesInThread = true } = this.#options;
+    const hasher = follower && hashesInThread ? this.#hashing.hasher() : new ChunkHasher();
     return new Spool({ ...this.#host(disk), path, cipher, hasher, isUnsized: options?.isUnsized }, follower);
   }
 

@@ -44,8 +44,9 @@ describe('configuration', () => {
       const { storage, memory } = loadConfig({ env: { PRESAGE_MEMORY_TOTAL: total, ...more } });
       return [storage.memory / 2 ** 20, memory.history / 2 ** 20];
     };
-    expect([caches('400MiB'), caches('4GiB')]).toEqual([
+    expect([caches('400MiB'), caches('512MiB'), caches('1GiB')]).toEqual([
       [16, 16],
+      [20, 44],
       [64, 128],
     ]);
     expect(() => caches('280MiB')).toThrow('at least 400MiB');

@@ -45,6 +45,14 @@ describe('When memory runs short', () => {
     expect(() => quotas.admit(clientOf(0))).toThrow(expect.objectContaining({ code: 'HTTP_OVERLOADED' }));
   });
 
+  it('one browser is served until it is exhausted, and a flood is not', () => {
+    const memory = { limit, spareBytes: -MIB, isExhausted: false } as Memory;
+    const quotas = new Quotas(QUOTAS, { ...world, memory });
+    for (let count = 0; count < 32; count++) quotas.admit(clientOf(0));
+    expect(() => quotas.admit(clientOf(0))).toThrow(expect.objectContaining({ code: 'HTTP_OVERLOADED' }));
+    expect(() => quotas.admit(clientOf(1))).not.toThrow();
+  });
+
   it('large bodies reserve memory before they arrive', async () => {
     const backlog = new Backlog(MIB, { ...world, memory: { limit, spareBytes: 20 * MIB } as Memory });
     for (let count = 0; count < 10; count++) backlog.reserve(64 * MIB, Promise.resolve());
