@@ -123,22 +123,17 @@ export class GreedyDualSizeFrequency implements EvictionOrder {
 export class S3Fifo implements EvictionOrder {
   static readonly #SMALL_SHARE = 0.1;
   static readonly #FREQUENCY_MAX = 3;
-  readonly #small: LinkedNumbers;
-  readonly #main: LinkedNumbers;
-  readonly #ghosts: LinkedNumbers;
+  readonly #small: Segment;
+  readonly #main: Segment;
+  readonly #ghosts: Segment;
   readonly #frequency: Uint8Array;
-  readonly #sizes: Float64Array;
   readonly #smallMax: number;
-  #smallBytes = 0;
-  #mainCount = 0;
-  #ghostCount = 0;
 
   constructor(sizes: Float64Array, storage: number) {
-    this.#small = new LinkedNumbers(sizes.length);
-    this.#main = new LinkedNumbers(sizes.length);
-    this.#ghosts = new LinkedNumbers(sizes.length);
+    this.#small = new Segment(sizes);
+    this.#main = new Segment(sizes);
+    this.#ghosts = new Segment(sizes);
     this.#frequency = new Uint8Array(sizes.length);
-    this.#sizes = sizes;
     this.#smallMax = storage * S3Fifo.#SMALL_SHARE;
   }
 
@@ -146,11 +141,9 @@ export class S3Fifo implements EvictionOrder {
     this.#frequency[resource] = 0;
     if (this.#ghosts.has(resource)) {
       this.#ghosts.delete(resource);
-      this.#ghostCount -= 1;
-      this.#appendToMain(resource);
+      this.#main.append(resource);
     } else {
       this.#small.append(resource);
-      this.#smallBytes += this.#sizes[resource] ?? 0;
     }
   }
 
@@ -162,11 +155,11 @@ export class S3Fifo implements EvictionOrder {
     for (;;) {
       const small = this.#small.first;
       const main = this.#main.first;
-      if (small !== undefined && (this.#smallBytes > this.#smallMax || main === undefined)) {
+      if (small !== undefined && (this.#small.bytes > this.#smallMax || main === undefined)) {
         if ((this.#frequency[small] ?? 0) <= 1) return small;
-        this.#deleteFromSmall(small);
+        this.#small.delete(small);
         this.#frequency[small] = 0;
-        this.#appendToMain(small);
+        this.#main.append(small);
       } else {
         if (main === undefined || this.#frequency[main] === 0) return main;
         this.#frequency[main] = (this.#frequency[main] ?? 1) - 1;
@@ -179,26 +172,13 @@ export class S3Fifo implements EvictionOrder {
   evicted(resource: number): void {
     if (this.#main.has(resource)) {
       this.#main.delete(resource);
-      this.#mainCount -= 1;
       return;
     }
-    this.#deleteFromSmall(resource);
-    this.#ghosts.append(resource);
-    this.#ghostCount += 1;
-    while (this.#ghostCount > Math.max(1, this.#mainCount)) {
-      this.#ghosts.delete(this.#ghosts.first ?? resource);
-      this.#ghostCount -= 1;
-    }
-  }
-
-  #appendToMain(resource: number): void {
-    this.#main.append(resource);
-    this.#mainCount += 1;
-  }
-
-  #deleteFromSmall(resource: number): void {
     this.#small.delete(resource);
-    this.#smallBytes -= this.#sizes[resource] ?? 0;
+    this.#ghosts.append(resource);
+    while (this.#ghosts.size > Math.max(1, this.#main.size)) {
+      this.#ghosts.delete(this.#ghosts.first ?? resource);
+    }
   }
 }
 
@@ -283,34 +263,25 @@ export class WindowTinyLfu implements EvictionOrder {
 }
 
 /** A list of resources that tracks their number and total bytes. */
-class Segment {
-  readonly #order: LinkedNumbers;
+class Segment extends LinkedNumbers {
   readonly #sizes: Float64Array;
   bytes = 0;
   size = 0;
 
   constructor(sizes: Float64Array) {
-    this.#order = new LinkedNumbers(sizes.length);
+    super(sizes.length);
     this.#sizes = sizes;
   }
 
-  get first(): number | undefined {
-    return this.#order.first;
-  }
-
-  has(resource: number): boolean {
-    return this.#order.has(resource);
-  }
-
-  append(resource: number): void {
-    this.#order.append(resource);
+  override append(resource: number): void {
+    super.append(resource);
     this.bytes += this.#sizes[resource] ?? 0;
     this.size += 1;
   }
 
-  delete(resource: number): void {
+  override delete(resource: number): void {
     if (!this.has(resource)) return;
-    this.#order.delete(resource);
+    super.delete(resource);
     this.bytes -= this.#sizes[resource] ?? 0;
     this.size -= 1;
   }
