@@ -2,7 +2,7 @@ import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { familyOf, isFamily } from '../../../protocol/demand/publication.ts';
 import { accountOf, Families, type FamilyScope, type NewFile } from '../../../protocol/placement/families.ts';
 import { REPLICATION_KINDS } from '../../../protocol/placement/replication-accounts.ts';
-import type { ReplicationOrder, Utility } from '../../../protocol/placement/utility.ts';
+import type { Utility } from '../../../protocol/placement/utility.ts';
 import { Forecasts, HORIZON_S, keyOf, resourceOf, SITE } from './forecasts.ts';
 import type { Contribution, Replay } from './replay.ts';
 import type { PublishedName } from './trace.ts';
@@ -92,7 +92,7 @@ export class Foresight {
     this.#families[pop]?.expect(forecasts.filter(({ key16 }) => isFamily(key16)));
     this.#replicateNewFiles(pop, utility, 'all');
     for (const [resource] of rates)
-      this.#copy(pop, utility, utility.demandElsewhere(resource, this.#replay.now));
+      this.#replay.carryOut(pop, utility, utility.demandElsewhere(resource, this.#replay.now));
   }
 
   /** Publishes the names from `first` on, each at its time. */
@@ -123,14 +123,8 @@ export class Foresight {
       const { key16, family } = borrowed.file;
       const order = utility.published(resourceOf(key16), accountOf(family), borrowed);
       if (order) families.ordered(key16, now);
-      this.#copy(pop, utility, order);
+      this.#replay.carryOut(pop, utility, order);
     }
-  }
-
-  #copy(pop: number, utility: Utility, order: ReplicationOrder | undefined): void {
-    if (!order) return;
-    this.#replay.copy(pop, order.resource);
-    utility.copied(order, this.#replay.now);
   }
 }
 

@@ -150,12 +150,8 @@ export class PresagePolicy implements Policy {
     const weights = weightsOf(this.pops.map((utility) => utility.weights.sums));
     this.pops.forEach((utility, pop) => {
       utility.weights.replace(weights);
-      for (const resource of utility.reported([...changed], now)) {
-        const order = utility.demandElsewhere(resource, now);
-        if (!order) continue;
-        replay.copy(pop, resource);
-        utility.copied(order, now);
-      }
+      for (const resource of utility.reported([...changed], now))
+        replay.carryOut(pop, utility, utility.demandElsewhere(resource, now));
     });
   }
 
@@ -190,11 +186,10 @@ export class PresagePolicy implements Policy {
     const { trace, now } = replay;
     const resource = trace.resource[index] ?? 0;
     const pop = trace.pop[index] ?? 0;
-    for (const order of this.pops[pop]?.visit(resource, trace.client[index] ?? 0, now) ?? []) {
-      replay.copy(pop, order.resource);
-      this.pops[pop]?.copied(order, now);
-    }
-    for (const risen of this.pops[pop]?.trends.takeRisen() ?? [])
+    const utility = this.pops[pop]!;
+    for (const order of utility.visit(resource, trace.client[index] ?? 0, now))
+      replay.carryOut(pop, utility, order);
+    for (const risen of utility.trends.takeRisen())
       this.#rising.push({ resource: risen, reporter: pop, at: now + REPORT_S });
   }
 
@@ -204,10 +199,8 @@ export class PresagePolicy implements Policy {
       const { resource, reporter } = next;
       this.pops.forEach((utility, pop) => {
         // Reporters are numbered from 1.
-        const order = pop === reporter ? undefined : utility.rising(resource, reporter + 1, replay.now);
-        if (!order) return;
-        replay.copy(pop, resource);
-        utility.copied(order, replay.now);
+        if (pop !== reporter)
+          replay.carryOut(pop, utility, utility.rising(resource, reporter + 1, replay.now));
       });
     }
   }
@@ -221,11 +214,8 @@ export class PresagePolicy implements Policy {
     this.#parts ??= partsOf(trace);
     const parts = this.#parts.get(page);
     if (!parts?.has(requested)) return;
-    for (const part of parts) {
-      const order = this.pops[pop]?.part(part, 'parts', SITE);
-      if (!order) continue;
-      replay.copy(pop, part, now - (options.clientMs + PARSE_MS - (options.workMs ?? 0)) / 1000);
-      this.pops[pop]?.copied(order, now);
-    }
+    const utility = this.pops[pop]!;
+    const neededSince = now - (options.clientMs + PARSE_MS - (options.workMs ?? 0)) / 1000;
+    for (const part of parts) replay.carryOut(pop, utility, utility.part(part, 'parts', SITE), neededSince);
   }
 }

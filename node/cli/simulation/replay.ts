@@ -1,5 +1,6 @@
 import { fetchMs } from '../../../protocol/placement/miss-cost.ts';
 import type { ReplicationKind } from '../../../protocol/placement/replication-accounts.ts';
+import type { ReplicationOrder, Utility } from '../../../protocol/placement/utility.ts';
 import { SimulatedCache } from './cache.ts';
 import {
   AFTERMATH_S,
@@ -212,6 +213,13 @@ export class Replay {
     this.#unused[pop]?.add(resource);
   }
 
+  /** Copies the resource of an order, if there is one, and tells the `Utility` that gave it. */
+  carryOut(pop: number, utility: Utility, order: ReplicationOrder | undefined, neededSince?: number): void {
+    if (!order) return;
+    this.copy(pop, order.resource, neededSince);
+    utility.copied(order, this.now);
+  }
+
   /** Renews a stored response at the time `at`, without a waiting client, if it would expire before `until`. */
   refresh(pop: number, resource: number, at: number, until: number): void {
     const cache = this.#caches[pop]!;
@@ -315,7 +323,7 @@ export class Replay {
     if (leftMs <= fetchMs(this.sources.origin(pop), size)) return leftMs;
     const cache = this.#caches[pop]!;
     const need = { pop, resource, size, at: this.now, prefersPeers: false };
-    const ms = this.#fetch(need, this.sources.direct(need));
+    const ms = this.#fetch(need, this.sources.fromOrigin(need));
     cache.ordered.delete(resource);
     cache.store(resource);
     return ms;

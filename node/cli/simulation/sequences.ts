@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../../protocol/core/maps.ts';
 import {
   type Likely,
   RequestSequences,
@@ -50,28 +51,21 @@ export class ReplayedSequences {
     const utility = this.#pops[pop]!;
     for (const { file, chance, source = pop } of likely) {
       // Reporters are numbered from 1.
-      const order =
-        this.#replay.sources.isOffered(pop, file, this.#replay.now) &&
-        utility.inSequence(file, source + 1, chance);
-      if (!order) continue;
-      this.#replay.copy(pop, file);
-      utility.copied(order, this.#replay.now);
+      if (this.#replay.sources.isOffered(pop, file, this.#replay.now))
+        this.#replay.carryOut(pop, utility, utility.inSequence(file, source + 1, chance));
     }
   }
 
   #sequencesAt(pop: number): RequestSequences<number, number> {
-    const utility = this.#pops[pop]!;
-    const known = this.#sequences.get(utility);
-    if (known) return known;
-    const peers = [...this.#pops.keys()]
-      .filter((peer) => peer !== pop)
-      .sort((a, b) => this.#roundTripMs(pop, a) - this.#roundTripMs(pop, b));
-    const sequences = new RequestSequences<number, number>({
-      has: (file) => this.#replay.has(pop, file),
-      holders: (file) => peers.filter((peer) => this.#replay.has(peer, file)),
+    return getOrCreate(this.#sequences, this.#pops[pop]!, () => {
+      const peers = [...this.#pops.keys()]
+        .filter((peer) => peer !== pop)
+        .sort((a, b) => this.#roundTripMs(pop, a) - this.#roundTripMs(pop, b));
+      return new RequestSequences<number, number>({
+        has: (file) => this.#replay.has(pop, file),
+        holders: (file) => peers.filter((peer) => this.#replay.has(peer, file)),
+      });
     });
-    this.#sequences.set(utility, sequences);
-    return sequences;
   }
 
   #roundTripMs(from: number, to: number): number {

@@ -127,15 +127,11 @@ export class Sources {
 
   fetch(need: Need): SimulatedDelivery {
     if (this.#shield) return this.#throughShield(need, this.#shield);
-    return this.#upstream === 'peers' ? this.#amongPeers(need) : this.#fromOrigin(need);
+    return this.#upstream === 'peers' ? this.#amongPeers(need) : this.fromOrigin(need);
   }
 
   /** Asks the origin, whatever other caches have. */
-  direct(need: Need): SimulatedDelivery {
-    return this.#fromOrigin(need);
-  }
-
-  #fromOrigin({ pop, resource, size, at }: Need): SimulatedDelivery {
+  fromOrigin({ pop, resource, size, at }: Need): SimulatedDelivery {
     this.#fetchedBy[resource] = pop;
     const expiresAt = at + (this.#options.lifetimeS ?? Number.POSITIVE_INFINITY);
     const ms = this.#windows.fetch(pop, this.origin(pop), size, at);
@@ -162,7 +158,7 @@ export class Sources {
   #throughShield(need: Need, shield: SimulatedCache): SimulatedDelivery {
     const { pop, resource, at } = need;
     const { firstByteMs, roundTripMs } = this.origin(pop);
-    const direct = { ...this.#fromOrigin(need), isFromCache: true };
+    const direct = { ...this.fromOrigin(need), isFromCache: true };
     if (shield.has(resource) && at < shield.expiresAt(resource)) {
       shield.order.used(resource);
       return { ...direct, ms: direct.ms - (firstByteMs - roundTripMs), asksOrigin: false };
@@ -204,8 +200,8 @@ export class Sources {
         1000 * (shared.cache.readyAt(resource) - at) - (parent === undefined ? shared.source.firstByteMs : 0);
       return fromPeer(shared, Math.max(firstByteMs + size * byteMs, arrivalMs));
     }
-    if (parent === undefined) return this.#fromOrigin(need);
-    const fetched = this.#fromOrigin({ ...need, pop: parent });
+    if (parent === undefined) return this.fromOrigin(need);
+    const fetched = this.fromOrigin({ ...need, pop: parent });
     return { ...fetched, ms: firstByteMs + fetched.ms, isFromCache: true };
   }
 }

@@ -40,8 +40,7 @@ function replicateInTurn(
     let order = waiting.pop();
     while (order && replay.has(pop, order.resource)) order = waiting.pop();
     if (!order) return;
-    replay.copy(pop, order.resource);
-    utility.copied(order, replay.now);
+    replay.carryOut(pop, utility, order);
     replay.schedule(replay.readyAt(pop, order.resource), next);
   };
   for (let started = 0; started < concurrency; started += 1) next();
