@@ -40,13 +40,7 @@ export async function findReaders(
   return { unreadableBy: lacking.map(({ name }) => name), warnings };
 }
 
-interface Reader {
-  readonly name: string;
-  readonly version: string | null;
-  readonly features: readonly string[] | null;
-}
-
-async function popsOf(cluster: string, dataDir: () => string): Promise<Reader[] | undefined> {
+async function popsOf(cluster: string, dataDir: () => string) {
   const { rpcClient } = await import('../admin/rpc/client.ts');
   const client = rpcClient(dataDir());
   if ((await client.call('status', {}, { timeoutMs: ASK_MS })).cluster !== cluster) return undefined;

@@ -8,16 +8,11 @@ import { join } from 'node:path';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { DaemonEvent } from '../../../client/events.ts';
 import { LOOPBACK, placeAt, places, popAddress } from '../load/places.ts';
-import { layOut } from './layout.ts';
-import type { DemandTime } from './player.ts';
+import { type LayoutOptions, layOut } from './layout.ts';
 import { DemoPop, type PopOptions } from './pop.ts';
 
-export interface ClusterOptions {
+export interface ClusterOptions extends Omit<LayoutOptions, 'pops' | 'founders'> {
   readonly pops: number;
-  readonly originPort: number;
-  readonly time: DemandTime;
-  readonly epochMs: number;
-  readonly storageBytes: number;
   /** Whether the PoPs run consensus. Otherwise, each plans from its own forecasts. */
   readonly agree: boolean;
 }

@@ -1,21 +1,13 @@
 import { createHash } from 'node:crypto';
 import { attempt } from '../../../../protocol/core/attempt.ts';
 import { canonicalTarget, VERBATIM } from '../../../../protocol/sites/key.ts';
+import type { LogEntry } from '../../../ingest/logs/formats/entry.ts';
 import type { DemoFile } from './content.ts';
 import { DEMO_HOST, type Load, type LoadRequest } from './load.ts';
 import { CLIENTS_PER_REGION, places } from './places.ts';
 
 /** The fields of a log entry that a replay needs. */
-export interface LogLine {
-  /** Unix ms. */
-  readonly at: number;
-  /** Host name or address of the client. */
-  readonly client: string;
-  readonly method: string;
-  readonly url: string;
-  readonly status: number;
-  readonly bytes: number;
-}
+type LogLine = Pick<LogEntry, 'at' | 'client' | 'method' | 'url' | 'status' | 'bytes'>;
 
 /** Maximum file size. Larger files in the log are served at this size. */
 const MAX_BYTES = 8 * 1024 * 1024;
