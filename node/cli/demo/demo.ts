@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto';
 import { basename } from 'node:path';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import { readLogFile } from '../../ingest/logs/log-reader.ts';
-import { type CommandIo, jsonText, processIo } from '../../platform/terminal.ts';
+import { type CommandIo, jsonText } from '../../platform/terminal.ts';
 import type { Load } from './load/load.ts';
 import { nullLoad } from './load/null.ts';
 import { PLACES } from './load/places.ts';
@@ -59,10 +59,7 @@ const MIB = 2 ** 20;
  * Runs a cluster of real daemons on this machine under a generated or replayed load. Writes the report to standard
  * output and progress to standard error. Returns the exit code, which is 0 only if every promise held.
  */
-export async function demo(
-  options: DemoOptions,
-  io: Pick<CommandIo, 'stdout' | 'stderr'> = processIo(),
-): Promise<number> {
+export async function demo(options: DemoOptions, io: Pick<CommandIo, 'stdout' | 'stderr'>): Promise<number> {
   const settings = await runOptions(options);
   const interrupted = new AbortController();
   const interrupt = () => interrupted.abort(new PresageError('CANCELLED'));

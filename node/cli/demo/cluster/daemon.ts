@@ -17,26 +17,26 @@ const STOP_MS = 30_000;
 
 /** The daemon of one PoP as a child process. */
 export class DemoDaemon {
-  readonly options: DemoDaemonOptions;
+  readonly #options: DemoDaemonOptions;
   readonly #crashed: (reason: string) => void;
   #child: ChildProcess | undefined;
   #expected = false;
 
   /** `crashed` is called when the daemon exits unexpectedly. */
   constructor(options: DemoDaemonOptions, dependencies: { readonly crashed: (reason: string) => void }) {
-    this.options = options;
+    this.#options = options;
     this.#crashed = dependencies.crashed;
   }
 
-  get up(): boolean {
-    return this.#child !== undefined && this.#child.exitCode === null && this.#child.signalCode === null;
+  get #running(): ChildProcess | undefined {
+    return this.#child?.exitCode === null && this.#child.signalCode === null ? this.#child : undefined;
   }
 
   /** Starts the daemon and waits for its first line of output, which means that it is ready. Throws `INTERNAL`. */
   async start(): Promise<void> {
     const self = fileURLToPath(import.meta.url);
     const program = join(self, '../../../..', `presage${extname(self)}`);
-    const { directory } = this.options;
+    const { name, directory } = this.#options;
     const log = openSync(join(directory, 'presage.log'), 'a');
     const child = spawn(
       process.execPath,
@@ -48,17 +48,12 @@ export class DemoDaemon {
     this.#child = child;
     this.#expected = false;
     child.on('exit', (code, signal) => {
-      if (!this.#expected) this.#crashed(`${this.options.name} exited (${signal ?? `code ${code}`})`);
+      if (!this.#expected) this.#crashed(`${name} exited (${signal ?? `code ${code}`})`);
     });
     return new Promise((resolve, reject) => {
       const fail = (reason: string) => {
         clearTimeout(timer);
-        reject(
-          new PresageError(
-            'INTERNAL',
-            `${this.options.name} ${reason}; see ${this.options.directory}/presage.log`,
-          ),
-        );
+        reject(new PresageError('INTERNAL', `${name} ${reason}; see ${directory}/presage.log`));
       };
       const timer = setTimeout(() => fail(`was not ready within ${READY_MS} ms`), READY_MS);
       child.once('error', (error) => fail(`did not start: ${error.message}`));
@@ -71,35 +66,24 @@ export class DemoDaemon {
     });
   }
 
-  /** Sends SIGKILL and waits for the exit. */
+  /** Sends SIGKILL synchronously, as an `exit` handler needs it, and waits for the exit. */
   async kill(): Promise<void> {
-    this.#expected = true;
     await this.#end('SIGKILL');
   }
 
-  /** Sends SIGKILL without waiting, for use in an `exit` handler. */
-  abandon(): void {
-    this.#expected = true;
-    if (this.up) this.#child?.kill('SIGKILL');
-  }
-
   /** Sends SIGTERM. Returns the exit code, or `null` if the daemon had to be killed or was not running. */
-  async stop(): Promise<number | null> {
-    this.#expected = true;
-    const child = this.#child;
-    if (child === undefined || !this.up) return null;
-    const timer = setTimeout(() => child.kill('SIGKILL'), STOP_MS);
-    await this.#end('SIGTERM');
-    clearTimeout(timer);
-    return child.exitCode;
+  stop(): Promise<number | null> {
+    const timer = setTimeout(() => this.#child?.kill('SIGKILL'), STOP_MS);
+    return this.#end('SIGTERM').finally(() => clearTimeout(timer));
   }
 
-  async #end(signal: NodeJS.Signals): Promise<void> {
-    const child = this.#child;
-    if (child === undefined || !this.up) return;
-    const ended = new Promise((resolve) => child.once('exit', resolve));
+  async #end(signal: NodeJS.Signals): Promise<number | null> {
+    this.#expected = true;
+    const child = this.#running;
+    if (!child) return null;
+    const ended = new Promise<number | null>((resolve) => child.once('exit', resolve));
     child.kill(signal);
-    await ended;
+    return ended;
   }
 }
 

@@ -94,7 +94,7 @@ export class DemoPop {
 
   /** Kills the daemon without waiting, for use in an `exit` handler. */
   abandon(): void {
-    this.#daemon.abandon();
+    void this.#daemon.kill();
   }
 
   /** Shuts the daemon down. Returns its exit code, or `null` if it had to be killed. */
@@ -104,7 +104,7 @@ export class DemoPop {
   }
 
   dashboardLink(): Promise<string> {
-    return dashboardLink(join(this.options.directory, 'data'));
+    return dashboardLink(this.#dataDir);
   }
 
   async state(): Promise<DemoPopState> {
