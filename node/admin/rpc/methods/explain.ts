@@ -149,7 +149,7 @@ export const explain = method({
               hasQuery: keysOf(daemon, key16).key.includes('?'),
             }),
       steps: [
-        ...(rules ? [rulesStep(rules)] : []),
+        ...(rules ? [stepOf('rules', rules.verdict, rules.facts)] : []),
         demandStep(explanation.demand, nameOf),
         ...(newFile ? newFileSteps(newFile, daemon.demand.now()) : []),
         ...forecastSteps(explanation.forecasts),
@@ -201,56 +201,43 @@ function rulesFor(
   return site && rulesOf(site).length > 0 ? explainRules(site, host, target, request, countryOf) : undefined;
 }
 
-const rulesStep = ({ verdict, facts }: RulesFinding): Step => ({
-  step: 'rules',
-  verdict,
-  code: null,
-  at: null,
-  facts,
-});
+const stepOf = (
+  stage: Step['step'],
+  verdict: string,
+  facts: Step['facts'] = {},
+  { code = null, at = null }: Partial<Pick<Step, 'code' | 'at'>> = {},
+): Step => ({ step: stage, verdict, code, at, facts });
 
 function demandStep(demand: ForecastExplanation['demand'], nameOf: (pop: PopId) => string): Step {
   if (!demand) {
     const verdict = 'no PoP has reported a request for it; PoPs report once per epoch';
-    return { step: 'demand', verdict, code: 'RESOURCE_UNKNOWN', at: null, facts: {} };
+    return stepOf('demand', verdict, {}, { code: 'RESOURCE_UNKNOWN' });
   }
   const { requests, clients, size, regions, pops } = demand;
   const where = pops.map(nameOf).join(', ');
-  return {
-    step: 'demand',
-    verdict: `${counted(requests, 'request')} from about ${counted(clients, 'client network')} at ${where}`,
-    code: null,
-    at: Math.floor(Math.max(0, ...regions.map(({ last }) => last))),
-    facts: {
-      requests,
-      clients,
-      bytes: size,
-      ...Object.fromEntries(regions.map((one) => [`requests in ${one.region}`, one.requests])),
-    },
-  };
+  const verdict = `${counted(requests, 'request')} from about ${counted(clients, 'client network')} at ${where}`;
+  const byRegion = Object.fromEntries(regions.map((one) => [`requests in ${one.region}`, one.requests]));
+  const at = Math.floor(Math.max(0, ...regions.map(({ last }) => last)));
+  return stepOf('demand', verdict, { requests, clients, bytes: size, ...byRegion }, { at });
 }
 
 const newFileSteps = (file: NewFileExplanation, now: number): Step[] =>
   newFileStory(file, now).map((verdict, line) =>
     line === 0
-      ? { step: 'demand', verdict, code: null, at: Math.floor(1_000 * file.at), facts: { index: file.index } }
-      : { step: 'proposals', verdict, code: null, at: null, facts: {} },
+      ? stepOf('demand', verdict, { index: file.index }, { at: Math.floor(1_000 * file.at) })
+      : stepOf('proposals', verdict),
   );
 
 const forecastSteps = (forecasts: ForecastExplanation['forecasts']): Step[] =>
-  forecasts.map(({ region, model, next, mean, upper }) => ({
-    step: 'proposals',
-    verdict: `${(mean / MILLI).toFixed(1)} requests expected from ${region} (${model})`,
-    code: null,
-    at: null,
-    facts: {
+  forecasts.map(({ region, model, next, mean, upper }) =>
+    stepOf('proposals', `${(mean / MILLI).toFixed(1)} requests expected from ${region} (${model})`, {
       region,
       model,
       nextWindow: next / MILLI,
       horizonMean: mean / MILLI,
       horizonUpper: upper / MILLI,
-    },
-  }));
+    }),
+  );
 
 function decisionSteps(
   { decided, planned }: ForecastExplanation,
@@ -260,7 +247,7 @@ function decisionSteps(
   const at = planned.madeAt || null;
   if (decided) return [...proposalSteps(decided, nameOf), ...agreedSteps(decided, planned, at, isAlone)];
   const verdict = `planned from forecasts of this PoP${isAlone ? '' : ': the cluster has decided nothing yet'}`;
-  return [{ step: 'decision', verdict, code: null, at, facts: { epoch: planned.epoch } }];
+  return [stepOf('decision', verdict, { epoch: planned.epoch }, { at })];
 }
 
 /** The proposal of each PoP. */
@@ -278,7 +265,7 @@ const proposalSteps = ({ proposals }: DecidedResource, nameOf: (pop: PopId) => s
       proposed === undefined
         ? `${nameOf(pop)} has sent no new forecast for it`
         : `${nameOf(pop)} expects ${proposed}`;
-    return { step: 'proposals', verdict, code: null, at: null, facts };
+    return stepOf('proposals', verdict, facts);
   });
 
 /** The decided requests for each region. */
@@ -292,18 +279,12 @@ function agreedSteps(
     basis === 'agreed' ? 'the plan follows from it' : 'the active plan follows from forecasts of this PoP';
   if (!agreed) {
     const verdict = `the latest forecast${isAlone ? '' : ' of the cluster'} does not include it; ${use}`;
-    return [{ step: 'decision', verdict, code: null, at, facts: { height, hash } }];
+    return [stepOf('decision', verdict, { height, hash }, { at })];
   }
   return agreed.regions.map(({ region, expected }) => {
     const requests = expected / MILLI;
     const verdict = `${isAlone ? 'this PoP expects' : 'the PoPs agree to expect'} ${requests.toFixed(1)} requests from ${region}; ${use}`;
-    return {
-      step: 'decision',
-      verdict,
-      code: null,
-      at,
-      facts: { height, hash, region, expected: requests },
-    };
+    return stepOf('decision', verdict, { height, hash, region, expected: requests }, { at });
   });
 }
 
@@ -318,13 +299,8 @@ const targetSteps = (
     const where = first === undefined ? 'no PoP can receive clients' : `clients are sent to ${first}`;
     const rest = others.length > 0 ? `; other targets: ${others.join(', ')}` : '';
     const own = exclusion ? `; not to this PoP, because ${EXCLUSIONS[exclusion]}` : '';
-    return {
-      step: 'plan',
-      verdict: `${region}: ${where}${rest}${own}`,
-      code: exclusion ?? null,
-      at: null,
-      facts: { region, 'place of this PoP': pops.indexOf(self) + 1 || null },
-    };
+    const facts = { region, 'place of this PoP': pops.indexOf(self) + 1 || null };
+    return stepOf('plan', `${region}: ${where}${rest}${own}`, facts, { code: exclusion ?? null });
   });
 
 export const REPLICATION_REASONS: Readonly<Record<ReplicationKind, string>> = {
@@ -360,27 +336,16 @@ function utilitySteps(explanation: UtilityExplanation | undefined, { isHeld, isA
       : `the last evicted response had a utility of ${perMiBHour(lastEvicted)}`;
   const verdict = `${product} ÷ ${formatBytes(bytes)} = ${perMiBHour(utility)} ms per MiB and hour; ${evicted}`;
   const facts = { requestsPerHour, savedMs, bytes };
-  const steps: Step[] = [
-    { step: 'plan', verdict, code: null, at: null, facts },
-    missStep(explanation.miss, isAlone),
-  ];
+  const steps = [stepOf('plan', verdict, facts), missStep(explanation.miss, isAlone)];
   if (!copy || (isAlone && !isHeld && copy.kind === 'demand')) return steps;
   const { kind, refusal } = copy;
   const [chance, trust] = [figure(copy.chance), figure(copy.trust)];
   const reason = isAlone && kind === 'demand' ? 'earlier demand' : REPLICATION_REASONS[kind];
   const because = `because of ${reason} (chance ${chance}, trust ${trust})`;
-  return [
-    ...steps,
-    {
-      step: 'plan',
-      verdict: refusal
-        ? `not replicated ${because}: ${REFUSALS[refusal]}`
-        : `${isHeld ? 'replicated' : 'qualifies for replication'} ${because}`,
-      code: refusal ?? null,
-      at: null,
-      facts: { chance, trust },
-    },
-  ];
+  const outcome = refusal
+    ? `not replicated ${because}: ${REFUSALS[refusal]}`
+    : `${isHeld ? 'replicated' : 'qualifies for replication'} ${because}`;
+  return [...steps, stepOf('plan', outcome, { chance, trust }, { code: refusal ?? null })];
 }
 
 function missStep({ originMs, peerMs, source }: UtilityExplanation['miss'], isAlone: boolean): Step {
@@ -391,7 +356,7 @@ function missStep({ originMs, peerMs, source }: UtilityExplanation['miss'], isAl
       ? `${fromOrigin}${isAlone ? '' : '; no other PoP stores it'}`
       : `${fromOrigin} and ${Math.round(peerMs)} ms from the nearest PoP that stores it; by cost, ${winner} wins`;
   const facts = { originMs, ...(peerMs !== undefined && { peerMs }) };
-  return { step: 'plan', verdict, code: null, at: null, facts };
+  return stepOf('plan', verdict, facts);
 }
 
 /** Converts ms per byte and second. */
@@ -401,16 +366,8 @@ const figure = (value: number): number => Number(value.toPrecision(2));
 
 function transferSteps(result: ReplicatorStatus['result']): Step[] {
   if (result === undefined) return [];
-  const stored = result === 'mirrored';
-  return [
-    {
-      step: 'transfer',
-      verdict: stored ? 'replicated to this PoP' : `the last replication to this PoP ended with ${result}`,
-      code: stored ? null : result,
-      at: null,
-      facts: {},
-    },
-  ];
+  if (result === 'mirrored') return [stepOf('transfer', 'replicated to this PoP')];
+  return [stepOf('transfer', `the last replication to this PoP ended with ${result}`, {}, { code: result })];
 }
 
 const SERVING = {
@@ -423,12 +380,10 @@ const servingStep = (
   { source, uses, version, content }: HeldReplica,
   standing: keyof typeof SERVING,
   slices: readonly boolean[],
-): Step => ({
-  step: 'serving',
-  verdict:
+): Step =>
+  stepOf(
+    'serving',
     SERVING[standing] +
-    (slices.length > 0 ? `; ${slices.filter(Boolean).length} of ${slices.length} slices are stored` : ''),
-  code: null,
-  at: null,
-  facts: { source, uses, version: stampText(version), content },
-});
+      (slices.length > 0 ? `; ${slices.filter(Boolean).length} of ${slices.length} slices are stored` : ''),
+    { source, uses, version: stampText(version), content },
+  );
