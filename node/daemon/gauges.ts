@@ -1,12 +1,12 @@
 import { X509Certificate } from 'node:crypto';
 import { statfs } from 'node:fs/promises';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { ForecasterStatus } from '../../actors/forecasts/forecaster.ts';
 import type { ReplicatorStatus } from '../../actors/replication/replicator.ts';
 import type { Holdings } from '../../actors/services/certificates/holdings.ts';
 import type { AccuracyRow } from '../../forecasting/demand/accuracy.ts';
 import { mainOriginsOf } from '../../protocol/sites/origins.ts';
 import type { SiteFailures } from '../admin/monitor/site-failures.ts';
+import { forecasterStatus } from '../admin/rpc/methods/actor-queries.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import type { OriginHealth } from '../http/origins/health.ts';
@@ -58,10 +58,7 @@ export function sampleGauges(metrics: MetricsRegistry, parts: Parts, origins: Or
     })),
   );
   metrics.sample('forecast_error_ratio', async () => {
-    const status = await actors.forecaster.ask<ForecasterStatus>(
-      (reply) => ({ type: 'status', reply }),
-      ASK_MS,
-    );
+    const status = await forecasterStatus(actors, ASK_MS);
     return forecastErrors(status.forecastAccuracy);
   });
   metrics.sample('time_seconds', () => Date.now() / 1000);

@@ -1,10 +1,9 @@
-import type { ForecasterStatus } from '../../../actors/forecasts/forecaster.ts';
 import { type PopReport, ROWS_MAX } from '../../../protocol/admin/monitoring/messages.ts';
 import type { Announcement } from '../../../protocol/demand/announcement.ts';
 import { counted } from '../../platform/terminal.ts';
 import { VERSION } from '../../platform/version.ts';
 import { fileName } from '../../platform/wording.ts';
-import { ASK_MS } from '../rpc/methods/method.ts';
+import { forecasterStatus } from '../rpc/methods/actor-queries.ts';
 import type { Overview, PopRow } from '../rpc/methods/overview.ts';
 import { keysOf, popName } from '../rpc/results/names.ts';
 import { forecastErrors, scoredTotals } from './forecast-errors.ts';
@@ -20,7 +19,7 @@ export async function overviewOf(
 ): Promise<Overview> {
   const { actors, clock, demand, identity, operator } = parts;
   const [{ forecastAccuracy, totals }, announced] = await Promise.all([
-    actors.forecaster.ask<ForecasterStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
+    forecasterStatus(actors),
     announcements(parts),
   ]);
   const now = Math.floor(clock.now());

@@ -1,4 +1,3 @@
-import type { ReplicatorStatus } from '../../../actors/replication/replicator.ts';
 import {
   AMOUNT_MAX,
   type PopReport,
@@ -8,7 +7,7 @@ import {
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { isSlice, type Key16 } from '../../../protocol/core/ids.ts';
 import type { PopEvent } from '../../../protocol/core/ports/events.ts';
-import { ASK_MS } from '../rpc/methods/method.ts';
+import { replicatorStatus } from '../rpc/methods/actor-queries.ts';
 import type { MonitorParts } from './parts.ts';
 
 const COPIES_MAX = 10_000;
@@ -89,10 +88,7 @@ export class ReplicationLog {
         detail: `${Math.floor(100 * (1 - transfer.missingBytes / transfer.size))} % replicated`,
       };
     if (store.utility.isOrdered(key16)) return { state: 'pulling', detail: 'being replicated' };
-    const { result } = await actors.replicator.ask<ReplicatorStatus>(
-      (reply) => ({ type: 'status', key16, reply }),
-      ASK_MS,
-    );
+    const { result } = await replicatorStatus(actors, key16);
     if (result === 'mirrored') return { state: 'unneeded', detail: 'evicted or purged' };
     if (result && result !== 'left-to-client') return { state: 'missing', detail: FAILURES[result] };
     const { refusal, chance = 0 } = store.replicas.explainUtility(key16)?.copy ?? {};

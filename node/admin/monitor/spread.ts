@@ -1,9 +1,8 @@
-import type { ForecastExplanation } from '../../../actors/forecasts/forecaster.ts';
 import { TIMELINE_MINUTES, type Timeline } from '../../../forecasting/demand/timeline.ts';
 import { COPIES_PROTOCOL, type ReplicationReport } from '../../../protocol/admin/monitoring/messages.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { fileName } from '../../platform/wording.ts';
-import { ASK_MS } from '../rpc/methods/method.ts';
+import { explainForecast } from '../rpc/methods/actor-queries.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
 import { keysOf, resourceOf } from '../rpc/results/names.ts';
 import { answerOf, copyAt, copyIn, type Placement } from './copies.ts';
@@ -60,10 +59,7 @@ async function assemble(
 ): Promise<Spread> {
   const { actors, clock, demand, operator } = parts;
   const { key, key16 } = resource;
-  const explanation = await actors.forecaster.ask<ForecastExplanation>(
-    (reply) => ({ type: 'explain', key16, reply }),
-    ASK_MS,
-  );
+  const explanation = await explainForecast(actors, key16);
   const { regions } = operator.charters.current();
   const at = Math.floor(clock.now());
   const stepMs = 60_000 / demand.speed;

@@ -1,5 +1,4 @@
 import * as v from 'valibot';
-import type { ForecasterStatus } from '../../../../actors/forecasts/forecaster.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import type { NetworkTrainer } from '../../../../forecasting/training/trainer.ts';
 import { REPLICATION_KINDS } from '../../../../protocol/placement/replication-accounts.ts';
@@ -19,7 +18,8 @@ import { choice, count, instant, list, nullable, number, text } from '../results
 import { byName, type Naming, popName, regionOf } from '../results/names.ts';
 import { perHour } from '../results/new-files.ts';
 import { accuracyFields, accuracyValues } from '../results/retired.ts';
-import { ASK_MS, method } from './method.ts';
+import { forecasterStatus } from './actor-queries.ts';
+import { method } from './method.ts';
 
 /** Weights are integers, thousandths. */
 const MILLI = 1_000;
@@ -135,10 +135,7 @@ export const accuracy = method({
 
   async run({ region: name }, daemon: Needs): Promise<Accuracy> {
     const region = regionOf(daemon, name);
-    const status = await daemon.actors.forecaster.ask<ForecasterStatus>(
-      (reply) => ({ type: 'status', reply }),
-      ASK_MS,
-    );
+    const status = await forecasterStatus(daemon.actors);
     const members = status.agreement?.members ?? [];
     const own = members.find(({ pop }) => pop === daemon.identity.self);
     const { utility } = daemon.store;

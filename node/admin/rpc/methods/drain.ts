@@ -1,5 +1,4 @@
 import * as v from 'valibot';
-import type { ReplicatorStatus } from '../../../../actors/replication/replicator.ts';
 import { MEASURE_MS, type Routing } from '../../../../actors/steering/router.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
@@ -21,6 +20,7 @@ import { type DeliveryNeeds, deliver, delivery, deliveryTable } from '../results
 import { drainLines, drainState, drainStateOf } from '../results/drain-state.ts';
 import { boolean, count, integer, list, nullable, text } from '../results/fields.ts';
 import { popName } from '../results/names.ts';
+import { replicatorStatus } from './actor-queries.ts';
 import { ASK_MS, method } from './method.ts';
 
 const DAY_MS = 86_400_000;
@@ -227,10 +227,7 @@ async function finish(
   // Connections that an outside DNS has caused since the TTL.
   edge.retireConnections();
   for (;;) {
-    const replicator = await actors.replicator.ask<ReplicatorStatus>(
-      (reply) => ({ type: 'status', key16: undefined, reply }),
-      ASK_MS,
-    );
+    const replicator = await replicatorStatus(actors);
     const transfers =
       replicator.active + (await daemon.transfers.receivers()) + (edge.children?.unfinished ?? 0);
     const responses = await edge.unfinished();

@@ -3,7 +3,8 @@ import type { ForecasterStatus } from '../../../../actors/forecasts/forecaster.t
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import { bytes, instant as formatInstant, span, table } from '../../../platform/terminal.ts';
 import { choice, count, instant, limit, list, nullable, number, text } from '../results/fields.ts';
-import { ASK_MS, method } from './method.ts';
+import { forecasterStatus } from './actor-queries.ts';
+import { method } from './method.ts';
 
 const epoch = v.object({
   number: count('Number of the epoch'),
@@ -37,10 +38,7 @@ export const epochs = method({
   command: { section: 'demand', options: { limit: '--limit <N>' } },
 
   async run({ limit: rows }, { actors }: { readonly actors: Pick<Actors, 'forecaster'> }) {
-    const status = await actors.forecaster.ask<ForecasterStatus>(
-      (reply) => ({ type: 'status', reply }),
-      ASK_MS,
-    );
+    const status = await forecasterStatus(actors);
     return { epochs: status.epochs.slice(-rows).reverse().map(rowOf) };
   },
 

@@ -40,7 +40,8 @@ import {
   REQUEST_PARAMS,
   type RulesFinding,
 } from '../results/rules.ts';
-import { ASK_MS, method } from './method.ts';
+import { explainForecast, replicatorStatus } from './actor-queries.ts';
+import { method } from './method.ts';
 
 /** Forecasts and weights are integers, thousandths. */
 const MILLI = 1_000;
@@ -102,8 +103,8 @@ export const explain = method({
     const { key16, key, site } = resourceOf(daemon, wanted);
     if (key !== undefined && site !== undefined) names.learn(key16, { key, site });
     const [explanation, { result }] = await Promise.all([
-      actors.forecaster.ask<ForecastExplanation>((reply) => ({ type: 'explain', key16, reply }), ASK_MS),
-      actors.replicator.ask<ReplicatorStatus>((reply) => ({ type: 'status', key16, reply }), ASK_MS),
+      explainForecast(actors, key16),
+      replicatorStatus(actors, key16),
     ]);
     const nameOf = (pop: PopId) => popName(daemon, pop);
     const targets = explanation.targets.map((one) =>

@@ -19,7 +19,8 @@ import {
 import type { Store } from '../../../storage/storage.ts';
 import { count, instant, list, named, nullable, number, resource, text } from '../results/fields.ts';
 import { keysOf, type Naming, regionOf, resourceOf } from '../results/names.ts';
-import { ASK_MS, method } from './method.ts';
+import { explainForecast } from './actor-queries.ts';
+import { method } from './method.ts';
 
 /** Forecasts are integers, thousandths of a request. */
 const MILLI = 1_000;
@@ -57,7 +58,7 @@ export const forecast = method({
   async run({ resource: wanted, region: name }, daemon: Needs) {
     const { key16 } = resourceOf(daemon, wanted);
     const region = regionOf(daemon, name);
-    const { forecasts, borrowed, planned } = await explanationOf(daemon, key16);
+    const { forecasts, borrowed, planned } = await explainForecast(daemon.actors, key16);
     const { horizonMs } = daemon.operator.charters.current();
     const own = [...forecasts, ...borrowed.map((one) => estimate('borrowed', one))];
     const regions = (own.length > 0 ? own : await familyForecasts(daemon, key16))
@@ -90,9 +91,6 @@ export const forecast = method({
     ].join('\n\n'),
 });
 
-const explanationOf = ({ actors }: Needs, key16: Key16) =>
-  actors.forecaster.ask<ForecastExplanation>((reply) => ({ type: 'explain', key16, reply }), ASK_MS);
-
 /** A forecast that no series of its own supports. */
 function estimate(model: string, { region, expected }: VectorRegion): Forecasts[number] {
   const mean = expected / MILLI;
@@ -104,7 +102,7 @@ function estimate(model: string, { region, expected }: VectorRegion): Forecasts[
 async function familyForecasts(daemon: Needs, key16: Key16): Promise<Forecasts> {
   const file = daemon.store.utility.families.explain(key16);
   if (!file) return [];
-  const { forecasts, borrowed } = await explanationOf(daemon, file.family);
+  const { forecasts, borrowed } = await explainForecast(daemon.actors, file.family);
   const { regions, horizonMs } = daemon.operator.charters.current();
   const family = [...forecasts.map(({ region, mean }) => ({ region, expected: mean })), ...borrowed];
   // A rate per second times ms gives thousandths.

@@ -16,6 +16,7 @@ import { VERSION } from '../../../platform/version.ts';
 import { type DrainNeeds, drainLines, drainState, drainStateOf } from '../results/drain-state.ts';
 import { boolean, choice, count, instant, list, nullable, number, text } from '../results/fields.ts';
 import { popName } from '../results/names.ts';
+import { forecasterStatus } from './actor-queries.ts';
 import { ASK_MS, method } from './method.ts';
 
 const peer = v.object({
@@ -68,7 +69,7 @@ export const peers = method({
   async run(_params, daemon: Needs) {
     const { actors, census, identity, network } = daemon;
     const [forecaster, notices] = await Promise.all([
-      actors.forecaster.ask<ForecasterStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
+      forecasterStatus(actors),
       actors.notices.ask<NoticesStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
     ]);
     const clones = census.clones();

@@ -24,6 +24,7 @@ import { prefetchUnsetOf } from '../results/prefetch.ts';
 import { hasProblems, printStatus, type Status, statusResult } from '../results/status.ts';
 import { type UnsharedNeeds, unsharedOf } from '../results/unshared.ts';
 import { warmingOf } from '../results/warming.ts';
+import { forecasterStatus, replicatorStatus } from './actor-queries.ts';
 import { ASK_MS, method } from './method.ts';
 
 /** Health of the daemon process. */
@@ -78,11 +79,8 @@ export const status = method({
   async run(_params, daemon: Needs): Promise<Status> {
     const { actors, network, metrics, clock, demand, store, trainer } = daemon;
     const [forecaster, replicator, warmer, notices, errors, gain, threads = []] = await Promise.all([
-      actors.forecaster.ask<ForecasterStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
-      actors.replicator.ask<ReplicatorStatus>(
-        (reply) => ({ type: 'status', key16: undefined, reply }),
-        ASK_MS,
-      ),
+      forecasterStatus(actors),
+      replicatorStatus(actors),
       actors.warmer.ask<WarmerStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
       actors.notices.ask<NoticesStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
       metrics.errors(),
