@@ -1,25 +1,23 @@
-import { join } from 'node:path';
 import type { Command } from 'commander';
 import { prefetchesFromOrigin } from '../../protocol/cluster/charter/charter.ts';
 import { openCharter } from '../../protocol/cluster/charter/document.ts';
 import { inspectCertificate } from '../../protocol/cluster/membership/certificate.ts';
 import { verifyFounders } from '../../protocol/cluster/membership/founders.ts';
-import { decodeCluster, genesisOf } from '../../protocol/cluster/membership/genesis.ts';
+import { genesisOf } from '../../protocol/cluster/membership/genesis.ts';
 import { verifyMembers } from '../../protocol/cluster/membership/members.ts';
 import { popIdOf, rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
 import { verifyRevocations } from '../../protocol/cluster/membership/revocation.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { delegationIn } from '../cluster/charter-keys.ts';
-import { decodeCertificateFile, fromPem, readPrivateKey, readText } from '../cluster/files.ts';
+import { clusterIn, decodeCertificateFile, fromPem, readPrivateKey, readText } from '../cluster/files.ts';
 import {
-  CLUSTER_FILE,
   createCharter,
   createFounders,
   createOperator,
   createPop,
   issuedCertificates,
-  type OperatorFiles,
   openOperator,
+  readCluster,
   regionWarnings,
 } from '../cluster/issue.ts';
 import { readToml } from '../config/toml.ts';
@@ -224,13 +222,8 @@ async function show(path: string, directory: string): Promise<Record<string, unk
       return { kind: 'private key', pop: popIdOf(key), publicKey: hex(rawPublicKey(key)) };
     }
     case 'CLUSTER': {
-      const cluster = decodeCluster(fromPem('CLUSTER', text, path));
-      return {
-        kind: 'cluster',
-        ...cluster,
-        operatorKey: hex(cluster.operatorKey),
-        genesis: genesisOf(cluster),
-      };
+      const { cluster, genesis } = clusterIn(text, path);
+      return { kind: 'cluster', ...cluster, operatorKey: hex(cluster.operatorKey), genesis };
     }
     case 'CERTIFICATE': {
       const { cluster, certificate } = decodeCertificateFile(text, path);
@@ -246,7 +239,7 @@ async function show(path: string, directory: string): Promise<Record<string, unk
       };
     }
     case 'CHARTER': {
-      const { cluster, genesis } = await clusterOf(directory);
+      const { cluster, genesis } = await readCluster(directory);
       const { charter, terms } = openCharter(fromPem('CHARTER', text, path), cluster.operatorKey, genesis);
       const sites = charter.sites.map(({ secret: _, accessKeys, ...site }) => ({
         ...site,
@@ -257,30 +250,23 @@ async function show(path: string, directory: string): Promise<Record<string, unk
       return { kind: 'charter', ...charter, hash: terms.hash, sites };
     }
     case 'FOUNDERS': {
-      const { cluster, genesis } = await clusterOf(directory);
+      const { cluster, genesis } = await readCluster(directory);
       const founders = verifyFounders(fromPem('FOUNDERS', text, path), cluster.operatorKey, genesis);
       const shown = founders.map(({ certificate: { pop, name, region } }) => ({ pop, name, region }));
       return { kind: 'founders', cluster: cluster.name, founders: shown };
     }
     case 'MEMBERS': {
-      const { cluster, genesis } = await clusterOf(directory);
+      const { cluster, genesis } = await readCluster(directory);
       const list = verifyMembers(fromPem('MEMBERS', text, path), cluster.operatorKey, genesis);
       const members = list.members.map(({ certificate: { pop, name, region } }) => ({ pop, name, region }));
       return { kind: 'members', generation: list.generation.number, members, retired: list.retired };
     }
     case 'REVOCATIONS': {
-      const { cluster, genesis } = await clusterOf(directory);
+      const { cluster, genesis } = await readCluster(directory);
       const list = verifyRevocations(fromPem('REVOCATIONS', text, path), cluster.operatorKey, genesis);
       return { kind: 'revocations', ...list };
     }
     default:
       throw new PresageError('CONFIG_INVALID', `${path}: not a file of \`presage keys\``);
   }
-}
-
-/** Reads the cluster's public identity, so that documents can be verified without the operator's key. */
-async function clusterOf(directory: string): Promise<Pick<OperatorFiles, 'cluster' | 'genesis'>> {
-  const path = join(directory, CLUSTER_FILE);
-  const cluster = decodeCluster(fromPem('CLUSTER', await readText(path, 'the cluster (--dir)'), path));
-  return { cluster, genesis: genesisOf(cluster) };
 }

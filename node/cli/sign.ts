@@ -1,7 +1,6 @@
 import { join, resolve } from 'node:path';
 import type { AccessKey, Site } from '../../protocol/cluster/charter/charter.ts';
 import { openCharter } from '../../protocol/cluster/charter/document.ts';
-import { decodeCluster, genesisOf } from '../../protocol/cluster/membership/genesis.ts';
 import { rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import type { SiteId } from '../../protocol/core/ids.ts';
@@ -14,7 +13,7 @@ import { mintToken } from '../../protocol/sites/token.ts';
 import { derivedSigningKey } from '../cluster/charter-toml.ts';
 import { fromPem, readPrivateKey, readText } from '../cluster/files.ts';
 import { loadIdentity, STANDALONE_KEY } from '../cluster/identity.ts';
-import { CHARTER_FILE, CLUSTER_FILE, openOperator } from '../cluster/issue.ts';
+import { CHARTER_FILE, openOperator, readCluster } from '../cluster/issue.ts';
 import { standaloneCharter } from '../cluster/standalone.ts';
 import { loadConfig } from '../config/config.ts';
 import { parseDuration } from '../config/units.ts';
@@ -75,12 +74,9 @@ export async function signedSites(
   directory: string,
   charterPath = join(directory, CHARTER_FILE),
 ): Promise<Sites> {
-  const clusterPath = join(directory, CLUSTER_FILE);
-  const cluster = decodeCluster(
-    fromPem('CLUSTER', await readText(clusterPath, 'the cluster (--dir)'), clusterPath),
-  );
+  const { operatorKey, genesis } = await readCluster(directory);
   const signed = fromPem('CHARTER', await readText(charterPath, 'the charter (--charter)'), charterPath);
-  return new Sites(openCharter(signed, cluster.operatorKey, genesisOf(cluster)).charter);
+  return new Sites(openCharter(signed, operatorKey, genesis).charter);
 }
 
 /** Returns the signed URL, token or key, depending on the options. */

@@ -7,17 +7,11 @@ import {
   issueDelegation,
   openDelegation,
 } from '../../protocol/cluster/membership/delegation.ts';
-import {
-  type Cluster,
-  decodeCluster,
-  encodeCluster,
-  type Genesis,
-  genesisOf,
-} from '../../protocol/cluster/membership/genesis.ts';
+import { type Cluster, encodeCluster } from '../../protocol/cluster/membership/genesis.ts';
 import { isPeerAddress } from '../../protocol/cluster/membership/peer-record.ts';
 import { popIdOf } from '../../protocol/cluster/membership/pop-key.ts';
 import { coded, PresageError } from '../../protocol/core/errors.ts';
-import { exists, fromPem, readText, toPem, writePrivate } from './files.ts';
+import { clusterIn, exists, fromPem, type OperatorTrust, readText, toPem, writePrivate } from './files.ts';
 
 /**
  * Files of keys that may only sign charters. `NAME.key` has all that `presage apply` needs on another machine: the private
@@ -29,11 +23,9 @@ const DIRECTORY = 'charter-keys';
 const POPS_MAX = 8;
 
 /** A private key, and the cluster for which it signs. */
-interface ClusterKey {
+export interface ClusterKey extends OperatorTrust {
   readonly key: KeyObject;
-  readonly operatorKey: Uint8Array;
   readonly cluster: Cluster;
-  readonly genesis: Genesis;
 }
 
 export interface CharterKey extends ClusterKey, Omit<Delegation, 'key'> {
@@ -91,8 +83,7 @@ export async function createCharterKey(
 /** Reads the delegation in either file of a charter key. Throws `CONFIG_INVALID` or `OPERATOR_REFUSED`. */
 export function delegationIn(text: string, where: string) {
   const signed = fromPem('DELEGATION', text, where);
-  const cluster = decodeCluster(fromPem('CLUSTER', text, where));
-  const genesis = genesisOf(cluster);
+  const { cluster, genesis } = clusterIn(text, where);
   return { cluster, genesis, signed, ...openDelegation(signed, cluster.operatorKey, genesis) };
 }
 

@@ -66,6 +66,19 @@ export function fromPem(label: DocumentLabel, text: string, where: string): Uint
   return new Uint8Array(Buffer.from(found[1] ?? '', 'base64'));
 }
 
+/** What verifies the signatures of an operator. */
+export interface OperatorTrust {
+  /** The public key, 32 raw bytes. */
+  readonly operatorKey: Uint8Array;
+  readonly genesis: Genesis;
+}
+
+/** Decodes the cluster's public identity, so that documents can be verified without the operator's key. */
+export function clusterIn(text: string, where: string): OperatorTrust & { readonly cluster: Cluster } {
+  const cluster = decodeCluster(fromPem('CLUSTER', text, where));
+  return { operatorKey: cluster.operatorKey, cluster, genesis: genesisOf(cluster) };
+}
+
 export function encodeCertificateFile(cluster: Cluster, certificate: Uint8Array): string {
   return toPem('CERTIFICATE', encode([encodeCluster(cluster), certificate]));
 }
@@ -141,7 +154,7 @@ export type MembersPaths = { readonly [K in 'charter' | 'certificate']?: string 
  */
 export async function readMembers(
   { charter, certificate }: MembersPaths,
-  { operatorKey, genesis }: { readonly operatorKey: Uint8Array; readonly genesis: Genesis },
+  { operatorKey, genesis }: OperatorTrust,
 ): Promise<MemberList | undefined> {
   let newest: MemberList | undefined;
   for (const path of [charter && join(dirname(charter), MEMBERS_FILE), certificate]) {
@@ -300,10 +313,7 @@ export async function loadMembership(paths: MembershipPaths, now: number): Promi
 }
 
 /** Reads and verifies a signed charter. Throws `CONFIG_INVALID` or `CHARTER_INVALID`. */
-export async function loadCharter(
-  path: string,
-  trust: { readonly operatorKey: Uint8Array; readonly genesis: Genesis },
-): Promise<SignedCharter> {
+export async function loadCharter(path: string, trust: OperatorTrust): Promise<SignedCharter> {
   const signed = fromPem('CHARTER', await readText(path, 'cluster.charter'), path);
   return openCharter(signed, trust.operatorKey, trust.genesis);
 }
@@ -313,8 +323,7 @@ export function charterWithCluster(
   text: string,
   where: string,
 ): { cluster: Cluster; genesis: Genesis; charter: Charter } {
-  const cluster = decodeCluster(fromPem('CLUSTER', text, where));
-  const genesis = genesisOf(cluster);
+  const { cluster, genesis } = clusterIn(text, where);
   const { charter } = openCharter(fromPem('CHARTER', text, where), cluster.operatorKey, genesis);
   return { cluster, genesis, charter };
 }

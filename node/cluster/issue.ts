@@ -1,4 +1,4 @@
-import { generateKeyPairSync, type KeyObject } from 'node:crypto';
+import { generateKeyPairSync } from 'node:crypto';
 import { readdir, rm } from 'node:fs/promises';
 import { isIP, isIPv4, isIPv6 } from 'node:net';
 import { dirname, join } from 'node:path';
@@ -14,13 +14,7 @@ import {
   validityFrom,
 } from '../../protocol/cluster/membership/certificate.ts';
 import { type Founder, issueFounders, verifyFounders } from '../../protocol/cluster/membership/founders.ts';
-import {
-  type Cluster,
-  decodeCluster,
-  encodeCluster,
-  type Genesis,
-  genesisOf,
-} from '../../protocol/cluster/membership/genesis.ts';
+import { decodeCluster, encodeCluster, genesisOf } from '../../protocol/cluster/membership/genesis.ts';
 import { type MemberList, retires } from '../../protocol/cluster/membership/members.ts';
 import { popIdOf, rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
 import { issueRevocations } from '../../protocol/cluster/membership/revocation.ts';
@@ -29,14 +23,14 @@ import { PresageError } from '../../protocol/core/errors.ts';
 import type { PopId, RegionId } from '../../protocol/core/ids.ts';
 import { siteWarnings } from '../../protocol/sites/warnings.ts';
 import { accessWarnings } from './access-warnings.ts';
-import { delegationIn } from './charter-keys.ts';
+import { type ClusterKey, delegationIn } from './charter-keys.ts';
 import { charterFromToml } from './charter-toml.ts';
 import {
   charterWithCluster,
+  clusterIn,
   decodeCertificateFile,
   encodeCertificateFile,
   exists,
-  fromPem,
   loadCharter,
   MEMBERS_FILE,
   REVOCATIONS_FILE,
@@ -75,13 +69,8 @@ const RESERVED = [
 ].map((file) => file.slice(0, file.lastIndexOf('.')));
 
 /** Key and cluster identity from an operator's directory. */
-export interface OperatorFiles {
+export interface OperatorFiles extends ClusterKey {
   readonly directory: string;
-  readonly key: KeyObject;
-  /** The public key, 32 raw bytes. */
-  readonly operatorKey: Uint8Array;
-  readonly cluster: Cluster;
-  readonly genesis: Genesis;
   /** The last charter of the cluster that this one succeeds. Its sites keep their secrets. */
   readonly inherited?: Charter | undefined;
 }
@@ -131,6 +120,12 @@ export async function createOperator(options: {
   };
 }
 
+/** Reads the cluster file of an operator's directory. Throws `CONFIG_INVALID`. */
+export async function readCluster(directory: string, what = 'the cluster (--dir)') {
+  const path = join(directory, CLUSTER_FILE);
+  return clusterIn(await readText(path, what), path);
+}
+
 /** Reads an operator's directory. Throws `CONFIG_INVALID` if the key or cluster is missing, or they do not match. */
 export async function openOperator(directory: string): Promise<OperatorFiles> {
   const keyPath = join(directory, OPERATOR_KEY);
@@ -141,23 +136,15 @@ export async function openOperator(directory: string): Promise<OperatorFiles> {
     });
   }
   const key = await readPrivateKey(keyPath, "the operator's key");
-  const path = join(directory, CLUSTER_FILE);
-  const cluster = decodeCluster(fromPem('CLUSTER', await readText(path, 'the cluster'), path));
-  if (!Buffer.from(cluster.operatorKey).equals(rawPublicKey(key))) {
+  const { operatorKey, cluster, genesis } = await readCluster(directory, 'the cluster');
+  if (!Buffer.from(operatorKey).equals(rawPublicKey(key))) {
     throw new PresageError('CONFIG_INVALID', `${OPERATOR_KEY} and ${CLUSTER_FILE} do not belong together`);
   }
   const old = join(directory, INHERITED_FILE);
   const inherited = (await exists(old))
     ? charterWithCluster(await readText(old, 'the inherited secrets'), old).charter
     : undefined;
-  return {
-    directory,
-    key,
-    operatorKey: cluster.operatorKey,
-    cluster,
-    genesis: genesisOf(cluster),
-    inherited,
-  };
+  return { directory, key, operatorKey, cluster, genesis, inherited };
 }
 
 /** Fields of a certificate. A renewal keeps those that are not set, except `days`. */

@@ -6,21 +6,19 @@ import {
 } from '../../protocol/cluster/membership/certificate.ts';
 import type { Founder } from '../../protocol/cluster/membership/founders.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
-import type { Membership } from './files.ts';
-
-type Trust = Pick<Membership, 'operatorKey' | 'genesis'>;
+import type { OperatorTrust } from './files.ts';
 
 const withoutDates = (certificate: Certificate) => ({ ...certificate, notBefore: 0, expiry: 0 });
 
 /** The certificate of this PoP, which the operator can renew while the PoP runs. */
 export class OwnCertificate {
   readonly #first: Certificate;
-  readonly #trust: Trust | undefined;
+  readonly #trust: OperatorTrust | undefined;
   readonly #listeners = new Set<(renewed: Founder) => void>();
   #current: Founder;
 
   /** A standalone PoP has no `trust`. */
-  constructor(own: Founder, trust: Trust | undefined) {
+  constructor(own: Founder, trust: OperatorTrust | undefined) {
     this.#first = own.certificate;
     this.#current = own;
     this.#trust = trust;

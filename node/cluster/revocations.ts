@@ -1,5 +1,4 @@
 import { hash } from 'node:crypto';
-import type { Genesis } from '../../protocol/cluster/membership/genesis.ts';
 import {
   isDecidable,
   type Revocation,
@@ -14,14 +13,14 @@ import type { Database, Table } from '../../protocol/core/ports/database.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import { OPERATOR_DOCUMENTS } from './charter.ts';
 import type { DocumentExchange } from './document-exchange.ts';
-import { type RevocationPaths, readRevocations } from './files.ts';
+import { type OperatorTrust, type RevocationPaths, readRevocations } from './files.ts';
 
 /** The range of the keys under which lists are stored. */
 const STORED = { gte: 'revocations ', lt: 'revocations!' };
 
 export interface RevocationsOptions {
   /** Undefined for a standalone PoP. */
-  readonly trust: { readonly operatorKey: Uint8Array; readonly genesis: Genesis } | undefined;
+  readonly trust: OperatorTrust | undefined;
   readonly paths: RevocationPaths;
 }
 
