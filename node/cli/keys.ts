@@ -24,8 +24,7 @@ import { readToml } from '../config/toml.ts';
 import { printKey } from '../dns/records/key.ts';
 import { keyOfText } from '../dns/records/name.ts';
 import { obtainZoneKey } from '../dns/zones/keys.ts';
-import type { CommandIo } from '../platform/terminal.ts';
-import { jsonText } from '../platform/terminal.ts';
+import { type CommandIo, jsonText } from '../platform/terminal.ts';
 import { approveCommand } from './approve.ts';
 import {
   type CertificateOptions,
@@ -69,13 +68,11 @@ export function keysCommand(keys: Command, io: CommandIo): void {
   clusterCommand(add('cluster', "Create a cluster and its operator's key", '.'), print);
   keysInviteCommand(add('invite', 'Create tokens with which machines join'), io);
   approveCommand(add('approve', 'Answer or list requests to join'), io);
-  renewCommand(add('renew', 'Renew the certificates of PoPs'), io);
+  renewCommand(add('renew', 'Renew the certificates of PoPs'), print);
   popCommand(add('pop', "Create a PoP's key and certificate, to copy by hand"), print);
   charterCommand(add('charter', 'Sign a charter written in TOML'), print, io);
   delegateCommand(add('delegate', 'Create a key that may only sign charters, for CI'), io);
-  foundersCommand(add('founders', 'Sign the list of the first members'), print, (warning) =>
-    io.stderr.write(`${warning}\n`),
-  );
+  foundersCommand(add('founders', 'Sign the list of the first members'), print, io);
   replaceCommand(add('replace', 'Give a PoP a new key, and retire the old one'), print);
   retireCommand(add('retire', 'Remove PoPs for good, without distrusting them'), print);
   membersCommand(add('members', 'Restore a lost quorum'), print);
@@ -101,13 +98,7 @@ function clusterCommand(command: Command, print: Print): void {
     )
     .option('--force', 'Overwrite existing files')
     .action(async (options: Common & { name: string; generation: number }) => {
-      const { dir, name, generation, force = false } = options;
-      const { genesis, directory, changed } = await createOperator({
-        directory: dir,
-        name,
-        generation,
-        force,
-      });
+      const { genesis, directory, changed } = await createOperator({ ...options, directory: options.dir });
       print(options, { genesis, directory, changed }, `cluster ${genesis}`);
     });
 }
@@ -125,11 +116,7 @@ function charterCommand(command: Command, print: Print, io: CommandIo): void {
     .action(async (file: string, options: Common & DaemonOptions & { out?: string }) => {
       const operator = await openOperator(options.dir);
       const toml = readToml(file, 'CHARTER_INVALID');
-      const made = await createCharter(operator, toml.text, {
-        file,
-        force: options.force ?? false,
-        ...(options.out !== undefined && { path: options.out }),
-      });
+      const made = await createCharter(operator, toml.text, { ...options, file, path: options.out });
       const readers = await findReaders(made, operator.cluster.name, () => dataDirOf(options, io));
       // A cluster without PoPs has none of an earlier release.
       const isNew = made.version === 1 && (await issuedCertificates(operator)).length === 0;
@@ -138,18 +125,16 @@ function charterCommand(command: Command, print: Print, io: CommandIo): void {
     });
 }
 
-function foundersCommand(command: Command, print: Print, warn: (warning: string) => void): void {
+function foundersCommand(command: Command, print: Print, io: CommandIo): void {
   command
     .description('Sign the list of the first members. It must be the same on all PoPs and must never change.')
     .argument('[CERT...]', "Certificate files [all in the operator's directory]")
     .option('--out <FILE>', 'File for the signed list [DIR/founders.pem]')
     .option('--force', 'Overwrite an existing list, although founders must never change')
     .action(async (files: string[], options: Common & { out?: string }) => {
-      const made = await createFounders(await openOperator(options.dir), files, {
-        force: options.force ?? false,
-        ...(options.out !== undefined && { path: options.out }),
-      });
-      if (made.warning !== undefined) warn(made.warning);
+      const operator = await openOperator(options.dir);
+      const made = await createFounders(operator, files, { ...options, path: options.out });
+      if (made.warning !== undefined) io.stderr.write(`${made.warning}\n`);
       print(options, made, `${made.path}: ${made.founders.join(', ')}`);
     });
 }

@@ -41,20 +41,11 @@ export function membersCommand(command: Command, print: Print): void {
     )
     .argument('[NAME...]', 'Names or peer ids of the first members [all PoPs that reply]')
     .action(async (names: string[], options: Common & ViaOptions) => {
-      const { result, text, warnings } = await reforming(
-        await openOperator(options.dir),
-        options,
-        async (reform) => {
-          const chosen = names.length > 0 ? await find(reform, names) : undefined;
-          return enact(
-            reform,
-            await reform.sign(
-              [],
-              chosen?.map(({ pop }) => pop),
-            ),
-          );
-        },
-      );
+      const operator = await openOperator(options.dir);
+      const { result, text, warnings } = await reforming(operator, options, async (reform) => {
+        const chosen = names.length > 0 ? (await find(reform, names)).map(({ pop }) => pop) : undefined;
+        return enact(reform, await reform.sign([], chosen));
+      });
       print(options, result, text, warnings);
     });
 }

@@ -5,7 +5,7 @@ import { readCertificate } from '../cluster/files.ts';
 import { draftCertificate, type OperatorFiles, openOperator, regionWarnings } from '../cluster/issue.ts';
 import { tryLink } from '../p2p/operator/connect.ts';
 import { install, type Renewal, renewAll } from '../p2p/operator/renewal.ts';
-import { type CommandIo, instant, jsonText, table } from '../platform/terminal.ts';
+import { instant, table } from '../platform/terminal.ts';
 import {
   type CertificateOptions,
   changesOf,
@@ -14,11 +14,10 @@ import {
   withCertificate,
 } from './certificate-options.ts';
 import { glueWarnings } from './glue.ts';
+import type { Common, Print } from './keys-output.ts';
 import { type ViaOptions, withVia } from './via.ts';
 
-interface Options extends CertificateOptions, ViaOptions {
-  readonly dir: string;
-  readonly json?: boolean;
+interface Options extends Common, CertificateOptions, ViaOptions {
   readonly all?: boolean;
   readonly out?: string;
 }
@@ -34,7 +33,7 @@ interface Outcome {
 const BY_HAND = 'copy the file over the one that `cluster.certificate` names there, and send the PoP SIGHUP';
 const NOT_DELIVERED = `Not delivered. Name a running PoP with --via, or ${BY_HAND}.`;
 
-export function renewCommand(command: Command, io: CommandIo): void {
+export function renewCommand(command: Command, print: Print): void {
   withVia(withCertificate(command))
     .description(
       'Renew certificates, and hand them to the running PoPs, even if the old ones have expired. All fields that no ' +
@@ -49,8 +48,7 @@ export function renewCommand(command: Command, io: CommandIo): void {
       const operator = await openOperator(options.dir);
       const { result, text, warnings, failure } =
         name === undefined ? await renewCluster(operator, options) : await renewPop(operator, name, options);
-      for (const warning of warnings) io.stderr.write(`warning: ${warning}\n`);
-      io.stdout.write(`${options.json ? jsonText({ ...result, warnings }) : text}\n`);
+      print(options, result, text, warnings);
       if (failure) throw failure;
     });
 }

@@ -346,7 +346,7 @@ export interface CharterFile extends Repeatable {
 export async function createCharter(
   operator: OperatorFiles,
   toml: string,
-  options: { readonly path?: string; readonly file?: string; readonly force?: boolean } = {},
+  options: { readonly path?: string | undefined; readonly file?: string; readonly force?: boolean } = {},
 ): Promise<CharterFile> {
   const usual = join(operator.directory, CHARTER_FILE);
   const path = options.path ?? usual;
@@ -373,14 +373,17 @@ export async function createCharter(
       },
     );
   }
-  const warnings = [
-    ...accessWarnings(charter, previous),
-    ...secretWarnings(charter),
-    ...siteWarnings(charter.sites),
-    ...countryWarnings(charter),
-  ];
+  const warnings = charterWarnings(charter, previous);
   return { path, version, changed, features: featuresNeeded(charter, document), warnings };
 }
+
+/** Returns what the operator should know about a charter that replaces `previous`. */
+export const charterWarnings = (charter: Charter, previous: Charter | undefined): string[] => [
+  ...accessWarnings(charter, previous),
+  ...secretWarnings(charter),
+  ...siteWarnings(charter.sites),
+  ...countryWarnings(charter),
+];
 
 /** Returns the charter with the highest version in these files. Skips those that are missing or invalid. */
 async function newestCharter(
@@ -406,7 +409,7 @@ export interface FoundersFile extends Repeatable {
 export async function createFounders(
   operator: OperatorFiles,
   certificates: readonly string[],
-  options: { readonly path?: string; readonly force?: boolean } = {},
+  options: { readonly path?: string | undefined; readonly force?: boolean } = {},
 ): Promise<FoundersFile> {
   const { directory, genesis, key } = operator;
   const path = options.path ?? join(directory, FOUNDERS_FILE);

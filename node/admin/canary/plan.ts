@@ -6,10 +6,7 @@ import {
   sumOfRehearsals,
 } from '../../../protocol/admin/rehearsal/report.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
-import { countryWarnings } from '../../../protocol/cluster/charter/countries.ts';
-import { siteWarnings } from '../../../protocol/sites/warnings.ts';
-import { accessWarnings } from '../../cluster/access-warnings.ts';
-import { secretWarnings } from '../../cluster/origin-toml.ts';
+import { charterWarnings } from '../../cluster/issue.ts';
 import { listed } from '../../platform/wording.ts';
 import type { Difference } from './difference.ts';
 import { assess } from './risks.ts';
@@ -58,13 +55,7 @@ export function planOf(
   return {
     ...known,
     risks: [...harms, ...risks],
-    warnings: [
-      ...accessWarnings(after, before),
-      ...secretWarnings(after),
-      ...siteWarnings(after.sites),
-      ...countryWarnings(after),
-      ...doubts,
-    ],
+    warnings: [...charterWarnings(after, before), ...doubts],
     changesSites: changed.length > 0,
     needsCanary: hasClients && harms.length + risks.length + doubts.length > 0,
   };
