@@ -254,11 +254,8 @@ async function targetOf(
     throw new PresageError('CONFIG_INVALID', `${file} takes its sites from ${charter}`, { remedy });
   }
   const signer = await signerOf(options, io);
-  return new ClusterTarget(
-    await connect(signer, options.via),
-    signer,
-    changeOf(run, { file, table }, options),
-  );
+  const link = await connect(signer, options.via);
+  return new ClusterTarget(link, signer, { ...options, run, source: { file, table } });
 }
 
 async function earlierTarget(
@@ -284,11 +281,8 @@ async function earlierTarget(
       await link.close();
       throw error;
     }
-    return new ClusterTarget(
-      link,
-      signer,
-      changeOf(run, (active) => recall(link, signer, active, version), options),
-    );
+    const source: ClusterChange['source'] = (active) => recall(link, signer, active, version);
+    return new ClusterTarget(link, signer, { ...options, run, source });
   }
   const dataDir = dataDirOf(options, io);
   const client = rpcClient(dataDir);
@@ -298,9 +292,3 @@ async function earlierTarget(
   const { path } = await client.call('apply.recall', { hash });
   return new StandaloneTarget(run, path, readToml(path), dataDir);
 }
-
-const changeOf = (
-  run: string,
-  source: ClusterChange['source'],
-  { on, force = false }: ApplyOptions,
-): ClusterChange => ({ run, source, on, force });

@@ -52,8 +52,7 @@ export async function defineCommands(
   const program = createProgram(io, args);
   startCommand(program, io);
   demoCommand(program, io, exit);
-  await membershipCommands(program, io, args);
-  await changeCommands(program, io, args, exit);
+  await clusterCommands(program, io, args, exit);
   signCommand(program, io);
   await rulesCommand(program, io, args);
   configCommand(program, io);
@@ -246,24 +245,16 @@ function demoCommand(program: Command, io: CommandIo, exit: (code: number) => vo
     });
 }
 
-/** Adds `keys`, `invite` and `join`, but loads their definitions only if they or their help are requested. */
-async function membershipCommands(program: Command, io: CommandIo, args: readonly string[]): Promise<void> {
-  const keys = program.command('keys').summary('Manage the keys and signed documents of a cluster');
-  const invite = program.command('invite').summary('Add a machine to a standalone PoP or a cluster');
-  const join = program.command('join').summary('Join a cluster with a token from an invitation');
-  const requested = args[0] === 'help' ? args[1] : args[0];
-  if (requested === 'keys') (await import('./keys.ts')).keysCommand(keys, io);
-  if (requested === 'invite') (await import('./invite.ts')).inviteCommand(invite, io);
-  if (requested === 'join') (await import('./join.ts')).joinCommand(join, io);
-}
-
-/** Adds `apply`, `changes` and `rollback`, but loads a definition only if it or its help is requested. */
-async function changeCommands(
+/** Adds the commands that manage a cluster, but loads a definition only if it or its help is requested. */
+async function clusterCommands(
   program: Command,
   io: CommandIo,
   args: readonly string[],
   exit: (code: number) => void,
 ): Promise<void> {
+  const keys = program.command('keys').summary('Manage the keys and signed documents of a cluster');
+  const invite = program.command('invite').summary('Add a machine to a standalone PoP or a cluster');
+  const join = program.command('join').summary('Join a cluster with a token from an invitation');
   const apply = program.command('apply').summary('Change a cluster or a standalone PoP, after a rehearsal');
   const changes = program.command('changes').summary('List the last charters, with signers and differences');
   const rollback = program.command('rollback').summary('Go back to an earlier charter');
@@ -272,6 +263,9 @@ async function changeCommands(
     printError(error, io, args.includes('--json'));
     exit(code);
   };
+  if (requested === 'keys') (await import('./keys.ts')).keysCommand(keys, io);
+  if (requested === 'invite') (await import('./invite.ts')).inviteCommand(invite, io);
+  if (requested === 'join') (await import('./join.ts')).joinCommand(join, io);
   if (requested === 'apply') (await import('./apply.ts')).applyCommand(apply, io, { exit, fail });
   if (requested === 'rollback') (await import('./apply.ts')).rollbackCommand(rollback, io, { exit, fail });
   if (requested === 'changes') (await import('./changes.ts')).changesCommand(changes, io);

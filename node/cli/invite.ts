@@ -145,7 +145,7 @@ async function addRegion(
     ...active,
     regions: [...new Set([...active.regions, region])],
   });
-  const change = { run: randomBytes(8).toString('hex'), source, force: true, on: undefined };
+  const change = { run: randomBytes(8).toString('hex'), source, force: true };
   const { signal } = new AbortController();
   const ignore = () => undefined;
   const { version } = await runChange(

@@ -49,9 +49,9 @@ export interface ClusterChange {
     | { readonly file: string; readonly table: Record<string, unknown> }
     | ((active: Charter) => Promise<Charter>);
   /** Whether a charter key may undo the changes of other signers. */
-  readonly force: boolean;
+  readonly force?: boolean;
   /** Name of the canary PoP. */
-  readonly on: string | undefined;
+  readonly on?: string | undefined;
 }
 
 interface Planned {
