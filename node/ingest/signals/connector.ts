@@ -7,8 +7,8 @@ export interface Mention {
   /** On the source's own scale, above zero. */
   readonly strength: number;
   /** Time of the mention, demand ms. Defaults to now. */
-  readonly at?: number;
-  readonly region?: string;
+  readonly at?: number | undefined;
+  readonly region?: string | undefined;
 }
 
 /** State of a connector, for `status`. */

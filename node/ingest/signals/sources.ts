@@ -42,22 +42,17 @@ export class SignalSources {
   static async open(config: Config['signals'], deps: SignalSourcesDeps): Promise<SignalSources> {
     const validator = new SignalValidator(deps);
     const sources = new SignalSources(validator);
-    const { clock, random, log, metrics } = deps;
     const connecting = {
-      clock,
-      random,
-      log,
-      metrics,
+      ...deps,
       concerns: (url: string) => validator.concerns(url),
-      take: (source: string, mentions: readonly Mention[]) => void validator.take(source, mentions),
+      take: (source: string, mentions: readonly Mention[]) => validator.take(source, mentions),
     };
     // The imports are dynamic, so that unused sources are never loaded.
     const { listen, secret } = config.webhook;
     if (listen !== undefined) {
       const { listenWebhook } = await import('./webhook.ts');
-      const taking = { clock, log, metrics, take: validator.take.bind(validator) };
-      sources.#webhook = await listenWebhook({ listen, secret: await readWebhookSecret(secret) }, taking);
-      log.info('signal webhook listening', { address: printEndpoint(sources.#webhook.address) });
+      sources.#webhook = await listenWebhook({ listen, secret: await readWebhookSecret(secret) }, connecting);
+      deps.log.info('signal webhook listening', { address: printEndpoint(sources.#webhook.address) });
     }
     for (const server of config.mastodon) {
       const { pollMastodon } = await import('./mastodon.ts');

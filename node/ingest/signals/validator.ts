@@ -1,4 +1,5 @@
 import type { DemandSignal } from '../../../forecasting/signals/signals.ts';
+import { attempt } from '../../../protocol/core/attempt.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { codeOf, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import {
@@ -84,8 +85,8 @@ export class SignalValidator {
    * `HTTP_UNKNOWN_SITE` or, for a signed URL, `HTTP_FORBIDDEN`.
    */
   resolve(text: string): SignaledResource {
-    const url = URL.canParse(text) ? new URL(text) : undefined;
-    if (url === undefined || !/^https?:$/.test(url.protocol) || url.host === '')
+    const url = URL.parse(text);
+    if (!url || !/^https?:$/.test(url.protocol) || url.host === '')
       throw new PresageError('INPUT_MALFORMED', 'a signal needs an absolute http(s) URL');
     const host = canonicalHost(url.host, url.protocol === 'https:' ? 443 : 80);
     const { sites, names } = this.#deps;
@@ -102,12 +103,7 @@ export class SignalValidator {
 
   /** Whether a URL belongs to one of our sites. */
   concerns(url: string): boolean {
-    try {
-      this.resolve(url);
-      return true;
-    } catch {
-      return false;
-    }
+    return attempt(() => this.resolve(url)) !== undefined;
   }
 
   /** Validates mentions and delivers the accepted ones. Returns one verdict per mention, in order. */
@@ -145,15 +141,17 @@ export class SignalValidator {
       if (at !== undefined && !(at > now - horizonMs() && at <= now + AHEAD_MS)) return 'INPUT_MALFORMED';
       if (region !== undefined && !(isRegionId(region) && regions().includes(region)))
         return 'INPUT_MALFORMED';
-      const resource = this.resolve(url);
-      if (this.#repeats(`${source} ${resource.key16} ${region ?? ''}`, strength, now)) return 'repeated';
+      const { key16, key, site } = this.resolve(url);
+      const id = `${source} ${key16} ${region ?? ''}`;
+      const last = this.#remembered.get(id);
+      if (last && now < last.until && strength < GROWTH * last.strength) return 'repeated';
       if (!counts.allowance.take(this.#deps.clock.monotonic())) return 'MAILBOX_FULL';
-      names.learn(resource.key16, { key: resource.key, site: resource.site });
-      this.#remember(`${source} ${resource.key16} ${region ?? ''}`, strength, now);
+      names.learn(key16, { key, site });
+      this.#remembered.set(id, { strength, until: now + horizonMs() });
       signals.push({
         source,
-        key16: resource.key16,
-        site: resource.site,
+        key16,
+        site,
         strength,
         at: at ?? now,
         ...(region !== undefined && { region: region as RegionId }),
@@ -162,15 +160,6 @@ export class SignalValidator {
     } catch (error) {
       return codeOf(error, 'INPUT_MALFORMED');
     }
-  }
-
-  #repeats(id: string, strength: number, now: number): boolean {
-    const known = this.#remembered.get(id);
-    return known !== undefined && now < known.until && strength < GROWTH * known.strength;
-  }
-
-  #remember(id: string, strength: number, now: number): void {
-    this.#remembered.set(id, { strength, until: now + this.#deps.horizonMs() });
   }
 
   /** Returns the state of a source, creating it if necessary. Returns undefined if there are too many sources. */

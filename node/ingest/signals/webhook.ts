@@ -112,16 +112,7 @@ export async function listenWebhook(options: WebhookOptions, deps: WebhookDeps):
     );
     const parsed = v.safeParse(body, parse(bytes), { abortEarly: true });
     if (!parsed.success) throw new PresageError('INPUT_MALFORMED', parsed.issues[0].message);
-    const list = 'signals' in parsed.output ? parsed.output.signals : [parsed.output];
-    return deps.take(
-      SOURCE,
-      list.map(({ url, strength, at, region }) => ({
-        url,
-        strength,
-        ...(at !== undefined && { at }),
-        ...(region !== undefined && { region }),
-      })),
-    );
+    return deps.take(SOURCE, 'signals' in parsed.output ? parsed.output.signals : [parsed.output]);
   };
 
   const server = createServer(

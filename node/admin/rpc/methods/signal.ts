@@ -25,13 +25,8 @@ export const signal = method({
     options: { strength: '--strength <N>', at: '--at <TIME>', region: '--region <REGION>' },
   },
 
-  run({ url, strength, at, region }, { signals }: { readonly signals: Pick<SignalSources, 'tell'> }) {
-    const { resource, verdict } = signals.tell({
-      url,
-      strength,
-      ...(at !== undefined && { at }),
-      ...(region !== undefined && { region }),
-    });
+  run(mention, { signals }: { readonly signals: Pick<SignalSources, 'tell'> }) {
+    const { resource, verdict } = signals.tell(mention);
     const taken = verdict === 'taken';
     return { key: resource.key, key16: resource.key16, taken, reason: taken ? null : verdict };
   },
