@@ -57,8 +57,8 @@ export const exact = (at: number, now: number): string =>
   new Date(at).toDateString() === new Date(now).toDateString() ? clockWithSeconds(at) : dateAndTime(at);
 
 /** Lists at most three names. */
+export const listed = (list: readonly string[]): string =>
+  list.slice(0, 3).join(', ') + (list.length > 3 ? ` and ${list.length - 3} more` : '');
+
 export const names = (list: readonly { readonly name: string }[]): string =>
-  list
-    .slice(0, 3)
-    .map(({ name }) => name)
-    .join(', ') + (list.length > 3 ? ` and ${list.length - 3} more` : '');
+  listed(list.map(({ name }) => name));

@@ -1,5 +1,5 @@
 import type { Gain } from '../api.ts';
-import { duration, names, number, percent, size } from './format.ts';
+import { duration, listed, number, percent, size } from './format.ts';
 import { html, type Markup, type MarkupContent } from './markup.ts';
 import { type Column, note, prose, type Row, section, siteLink, table } from './parts.ts';
 import { query, whenLoaded } from './query.ts';
@@ -18,7 +18,7 @@ export function gainSection(site?: string): Markup {
 
 function accountOf({ summary, sites, days, unreachable }: Gain): MarkupContent {
   const used = days.filter(({ requests }) => requests > 0);
-  const missing = names(unreachable.map((name) => ({ name })));
+  const missing = listed(unreachable);
   return [
     html`<p class="lead">${prose(summary)}</p>`,
     sites.length > 1 &&

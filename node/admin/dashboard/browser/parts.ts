@@ -83,3 +83,11 @@ export const notFound = (pop: string, subject: string): Markup => html`<section>
   <h1>${pop} does not know ${subject}.</h1>
   ${note('Check the spelling, and use the full URL. A PoP knows only resources that were requested or announced.')}
 </section>`;
+
+/** A menu of time spans. `spans` has the ms for each label. */
+export function spanMenu(id: string, spans: Readonly<Record<string, number>>, chosenMs: number): Markup {
+  const options = Object.entries(spans).map(
+    ([name, ms]) => html`<option value="${ms}" ${ms === chosenMs && 'selected'}>${name}</option>`,
+  );
+  return html`<select id="${id}" aria-label="Time shown">${options}</select>`;
+}

@@ -43,6 +43,11 @@ interface Plot {
   readonly showsTimes: boolean;
 }
 
+/** Returns the axis of a history whose unknown steps are null. */
+export function axisOf(start: number, stepMs: number, steps: readonly unknown[]): TimeAxis {
+  return { start, stepMs, length: steps.length, current: steps.findLastIndex((step) => step !== null) };
+}
+
 /** Returns the index of the values that captions show. */
 export function selectedIndex({ start, stepMs, length, current }: TimeAxis): number {
   if (display.cursor === undefined) return current;

@@ -29,27 +29,17 @@ export interface RpcQuery<Result> {
   dueAt: number;
 }
 
-const queries: { [M in Readable]: Map<string, RpcQuery<Api[M]['result']>> } = {
-  overview: new Map(),
-  history: new Map(),
-  changes: new Map(),
-  sites: new Map(),
-  gain: new Map(),
-  top: new Map(),
-  tail: new Map(),
-  checks: new Map(),
-  spread: new Map(),
-  purges: new Map(),
-};
+/** By method and parameters. */
+const queries = new Map<string, RpcQuery<unknown>>();
 
 /** Sends `change` whenever a call has ended. */
 export const updates = new EventTarget();
 
 /** Returns the latest state of a call, and repeats the call in the background if it is due. */
 export function query<M extends Readable>(method: M, params: Api[M]['params']): RpcQuery<Api[M]['result']> {
-  const key = JSON.stringify(params);
-  const state: RpcQuery<Api[M]['result']> = queries[method].get(key) ?? { dueAt: 0 };
-  queries[method].set(key, state);
+  const key = JSON.stringify([method, params]);
+  const state = (queries.get(key) ?? { dueAt: 0 }) as RpcQuery<Api[M]['result']>;
+  queries.set(key, state);
   // A hidden tab shows only its title.
   if (performance.now() < state.dueAt || (document.hidden && method !== 'overview')) return state;
   state.dueAt = Number.POSITIVE_INFINITY;
@@ -67,7 +57,7 @@ export function query<M extends Readable>(method: M, params: Api[M]['params']): 
 
 /** Makes all calls due, such as after an action. */
 export function invalidate(): void {
-  for (const byParams of Object.values(queries)) for (const state of byParams.values()) state.dueAt = 0;
+  for (const state of queries.values()) state.dueAt = 0;
 }
 
 /** Shows the result of a query, or why there is none. One slow or failing call thus delays only its own section. */

@@ -2,8 +2,8 @@ import type { HistoryResult, Overview } from '../api.ts';
 import { display } from './display.ts';
 import { bitRate, DAY, HOUR, MINUTE, percent, size } from './format.ts';
 import { html, type Markup } from './markup.ts';
-import { note, section } from './parts.ts';
-import { type PlotMarker, plot, selectedIndex, selectedTime } from './plot.ts';
+import { note, section, spanMenu } from './parts.ts';
+import { axisOf, type PlotMarker, plot, selectedIndex, selectedTime } from './plot.ts';
 import { query, whenLoaded } from './query.ts';
 import { topOf, type Values } from './shapes.ts';
 
@@ -21,9 +21,6 @@ const MARKERS_MAX = 3;
 /** Compares the bytes that the clients of the cluster, or of one PoP, got with those that origins sent. */
 export function savingSection(overview: Overview, pop?: string): Markup {
   const traffic = query('history', { spanMs: display.spanMs, ...(pop && { pop }) });
-  const options = Object.entries(SPANS).map(
-    ([name, ms]) => html`<option value="${ms}" ${ms === display.spanMs && 'selected'}>${name}</option>`,
-  );
   const { sentBytes = 0, originBytes = 0, peerBytes = 0 } = traffic.result?.totals ?? {};
   const fetched = originBytes + peerBytes;
   const sources = peerBytes > 0 ? 'origins and other PoPs' : 'origins';
@@ -31,7 +28,7 @@ export function savingSection(overview: Overview, pop?: string): Markup {
     sentBytes > fetched ? `Saved ${percent(1 - fetched / sentBytes, 1)} of the bytes` : 'Saved no bytes',
     traffic.result && `Clients got ${size(sentBytes)}, and ${sources} sent ${size(fetched)}.`,
     whenLoaded(traffic, (history) => chart(history, pop !== undefined, markersOf(overview))),
-    html`<select id="range" aria-label="Time shown">${options}</select>`,
+    spanMenu('range', SPANS, display.spanMs),
   );
 }
 
@@ -50,12 +47,7 @@ function chart(
   isOfPop: boolean,
   markers: readonly PlotMarker[],
 ): Markup {
-  const axis = {
-    start,
-    stepMs,
-    length: steps.length,
-    current: steps.findLastIndex((rates) => rates !== null),
-  };
+  const axis = axisOf(start, stepMs, steps);
   if (axis.current < 0)
     return note('No figures for this time. They appear a few seconds after a PoP has started.');
   const bitsOf = (bytes: (rates: Rates) => number) => steps.map((rates) => rates && 8 * bytes(rates));

@@ -2,8 +2,8 @@ import type { Sites } from '../api.ts';
 import { display } from './display.ts';
 import { bitRate, DAY, duration, HOUR, MINUTE, number, percent } from './format.ts';
 import { html, type Markup } from './markup.ts';
-import { note, section } from './parts.ts';
-import { type PlotMarker, plot, selectedIndex, selectedTime, type TimeAxis } from './plot.ts';
+import { note, section, spanMenu } from './parts.ts';
+import { axisOf, type PlotMarker, plot, selectedIndex, selectedTime, type TimeAxis } from './plot.ts';
 import { topOf } from './shapes.ts';
 
 export type Rates = Sites['sites'][number]['rates'];
@@ -45,18 +45,10 @@ const LABELS_MAX = 3;
 /** Four charts of one site or of all, with a mark at each change. */
 export function siteCharts(title: string, { history, changes }: Sites): Markup {
   const { start, stepMs, steps } = history;
-  const axis = {
-    start,
-    stepMs,
-    length: steps.length,
-    current: steps.findLastIndex((rates) => rates !== null),
-  };
+  const axis = axisOf(start, stepMs, steps);
   const markers = changes
     .toReversed()
     .map(({ at, name }, index) => ({ at, text: index < LABELS_MAX ? name : '' }));
-  const options = Object.entries(SPANS).map(
-    ([name, ms]) => html`<option value="${ms}" ${ms === display.siteSpanMs && 'selected'}>${name}</option>`,
-  );
   const charts = Object.entries(CHARTS).map(([name, curves]) => chart(name, curves, steps, axis, markers));
   return section(
     title,
@@ -64,7 +56,7 @@ export function siteCharts(title: string, { history, changes }: Sites): Markup {
     axis.current < 0
       ? note('No figures for this time.')
       : html`<div class="columns pairs" data-group>${charts}</div>`,
-    html`<select id="site-range" aria-label="Time shown">${options}</select>`,
+    spanMenu('site-range', SPANS, display.siteSpanMs),
   );
 }
 

@@ -1,7 +1,7 @@
 import type { Overview, Sites } from '../api.ts';
 import { checkSections } from './checks.ts';
 import { display } from './display.ts';
-import { bitRate, counted, duration, names, number, size } from './format.ts';
+import { bitRate, counted, duration, listed, number, size } from './format.ts';
 import { gainSection } from './gain.ts';
 import { html, type Markup, type MarkupContent } from './markup.ts';
 import { type Column, marked, note, properties, type Row, section, siteLink, table, time } from './parts.ts';
@@ -24,8 +24,6 @@ const COLUMNS: readonly Column[] = [
   ['Origin', 'named'],
   ['Changed', 'soft named'],
 ];
-
-const popNames = (pops: readonly string[]): string => names(pops.map((name) => ({ name })));
 
 /** The failing and the busiest sites, for the view of the cluster. */
 export function siteSection(): Markup {
@@ -60,7 +58,7 @@ function siteTable({ sites, unreachable }: Sites): MarkupContent {
 }
 
 const missing = (pops: readonly string[]): MarkupContent =>
-  pops.length > 0 && note(`Without the figures of ${popNames(pops)}.`);
+  pops.length > 0 && note(`Without the figures of ${listed(pops)}.`);
 
 function siteRow(row: Site): Row {
   const { site, hosts, rates, failure, change } = row;
@@ -85,7 +83,7 @@ function siteRow(row: Site): Row {
 }
 
 const originOf = ({ originFailsAt: pops }: Site): MarkupContent =>
-  pops.length > 0 ? marked('warning', `fails at ${popNames(pops)}`) : 'no failure';
+  pops.length > 0 ? marked('warning', `fails at ${listed(pops)}`) : 'no failure';
 
 export function siteView({ problems }: Overview, id: string): MarkupContent {
   return whenLoaded(query('sites', { site: id, spanMs: display.siteSpanMs }), (result) => {
@@ -113,7 +111,7 @@ function answerOf({ site, rates, failure }: Site): Markup {
   if (!failure) return html`<h1>${site} serves ${number(rates.requests)} requests per second.</h1>`;
   const { what, since, pops } = failure;
   return html`<h1 class="failing">${what.charAt(0).toUpperCase()}${what.slice(1)}.</h1>
-    ${note(html`It began ${time(since)}, and affects ${popNames(pops)}.`)}`;
+    ${note(html`It began ${time(since)}, and affects ${listed(pops)}.`)}`;
 }
 
 const stateList = (row: Site): Markup =>

@@ -1,8 +1,8 @@
 import type { Overview, Top } from '../api.ts';
 import { display } from './display.ts';
-import { counted, duration, HOUR, MINUTE, names, number, percent, size } from './format.ts';
+import { counted, duration, HOUR, listed, MINUTE, number, percent, size } from './format.ts';
 import { html, type Markup, type MarkupContent } from './markup.ts';
-import { type Column, marked, note, type Row, section, table } from './parts.ts';
+import { type Column, marked, note, type Row, section, spanMenu, table } from './parts.ts';
 import { query, whenLoaded } from './query.ts';
 
 const RANKINGS: Readonly<Record<Top['by'], string>> = {
@@ -25,7 +25,6 @@ const COLUMNS: readonly Column[] = [
 ];
 
 const isRanking = (name: string): name is Top['by'] => Object.hasOwn(RANKINGS, name);
-const listed = (list: readonly string[]): string => names(list.map((name) => ({ name })));
 
 export const topLink = (by: Top['by'], site: string, text: MarkupContent): Markup =>
   html`<a href="#/urls/${by}/${encodeURIComponent(site)}">${text}</a>`;
@@ -72,15 +71,12 @@ export function topView(_overview: Overview, subject: string): Markup {
   const links = Object.keys(RANKINGS)
     .filter(isRanking)
     .map((one) => (one === by ? html`<b>${RANKINGS[one]}</b>` : topLink(one, site, RANKINGS[one])));
-  const spans = Object.entries(SPANS).map(
-    ([text, ms]) => html`<option value="${ms}" ${ms === display.topSpanMs && 'selected'}>${text}</option>`,
-  );
   return html`<section>
       <h1>The URLs${site && ` of ${site}`} with the most ${by === 'time' ? 'waiting time' : by}.</h1>
       ${found.result && note(`Among ${counted(found.result.totals.requests, 'request')}. Select a URL to follow it live.`)}
     </section>
     <section>
-      <header><p class="choices">${links}</p><select id="top-range" aria-label="Time shown">${spans}</select></header>
+      <header><p class="choices">${links}</p>${spanMenu('top-range', SPANS, display.topSpanMs)}</header>
       ${whenLoaded(found, urlTable)}
     </section>`;
 }
