@@ -1,6 +1,6 @@
 import { isHttpChallengeName } from '../../protocol/certificates/challenges.ts';
 import { declareLimit } from '../../protocol/core/ports/metrics.ts';
-import { sleep } from '../../protocol/core/ports/waiting.ts';
+import { atMost, sleep } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { printProblem } from '../../protocol/core/problems.ts';
 import type { Identity } from '../cluster/identity.ts';
@@ -150,9 +150,7 @@ async function waitForPeer({ config, network, peers, world }: DnsDeps): Promise<
   if (!network || !expected || peers.connected().length > 0) return;
   const { promise, resolve } = Promise.withResolvers<void>();
   const unwatch = peers.watch((_, up) => up && resolve());
-  const cancel = world.clock.after(FIRST_PEER_MS, resolve);
-  await promise;
-  cancel();
+  await atMost(world.clock, FIRST_PEER_MS, promise);
   unwatch();
 }
 

@@ -314,7 +314,7 @@ export async function startPop(
   const parts: PopParts = {
     self,
     charter: operator.charters,
-    network: networkOf(self, { ...connections, operator }, alone),
+    network: networkOf(self, connections, operator, alone),
     storage: { ...storageOf(store), database: votes.around(database) },
     resources: { sites, names },
     location,
@@ -467,16 +467,8 @@ const addressesOf = (config: PopConfig, identity: Identity): PopAddresses =>
 
 const networkOf = (
   self: PopAddresses,
-  {
-    gossip,
-    streams,
-    peers,
-    network,
-    drains,
-    audience,
-    census,
-    operator,
-  }: Connections & Pick<Pop, 'operator'>,
+  { gossip, streams, peers, network, drains, audience, census }: Connections,
+  operator: ClusterDocuments,
   alone: boolean,
 ): PopNetwork => ({
   gossip,

@@ -20,40 +20,27 @@ const BY_CHANCE = new Set(['partial', 'cookie', 'unchanged', 'overload']);
 export function createPuller(
   config: Pick<Config, 'storage' | 'p2p'>,
   { store, sites, peers, streams, transfers, network, audience, fetchTimes, operator }: PopBase,
-  { clock, demand, log, metrics, tracer }: World,
+  world: World,
 ): Puller {
-  const { replicas: index, blobs } = store;
-  const { purges, signatures } = store;
+  const { replicas: index, blobs, purges, signatures } = store;
+  const shared = { ...world, streams, blobs, audience };
   const offers = new OfferValidator({
+    ...shared,
     sites,
-    streams,
     purges,
-    blobs,
     signatures,
-    audience,
     // A signature counts only while the certificate of its PoP is valid.
     nameOf: (pop) => network?.certificateOf(pop)?.name,
     retiredName: (pop) => (store.trust.isRevoked(pop) ? undefined : operator.members.retiredName(pop)),
-    clock,
-    demand,
-    log,
-    metrics,
     versions: index.catalogue.versions,
     siteOfBlob: (content) => index.catalogue.siteOfBlob(content),
   });
   const puller = new Puller({
+    ...shared,
     offers,
     index,
-    blobs,
-    streams,
     peers,
     transfers,
-    clock,
-    demand,
-    log,
-    metrics,
-    tracer,
-    audience,
     fetchTimes,
     site: (id) => sites.ofId(id),
     maxObjectBytes: config.storage.maxObject,
