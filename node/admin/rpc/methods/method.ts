@@ -123,11 +123,8 @@ export const bindMethods = <Needs>(
   methods: Readonly<Record<string, Callable<Needs>>>,
   daemon: Needs,
 ): RpcMethod[] =>
-  Object.entries(methods).map(([name, { rights, summary, params, result, call }]) => ({
+  Object.entries(methods).map(([name, one]) => ({
+    ...one,
     name,
-    rights,
-    summary,
-    params,
-    result,
-    call: (given, context) => call(given, daemon, context),
+    call: (given, context) => one.call(given, daemon, context),
   }));
