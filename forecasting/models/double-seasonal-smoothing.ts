@@ -1,9 +1,12 @@
-import type { Model } from './model.ts';
+import { bestFit, type Model } from './model.ts';
 
 /** Possible smoothing constants. The model uses those with the lowest one-step error before the first origin. */
 const LEVELS = [0.003, 0.02] as const;
 const SEASONS = [0.1, 0.3] as const;
 const CORRECTIONS = [0.6, 0.9] as const;
+const GRID = LEVELS.flatMap((level) =>
+  SEASONS.flatMap((season) => CORRECTIONS.map((correction): Constants => [level, season, correction])),
+);
 
 /**
  * Exponential smoothing with one or two additive seasons and a first-order correction of the last error (Taylor 2003,
@@ -19,20 +22,7 @@ export const doubleSeasonalSmoothing: Model = {
   forecast(request) {
     const [first = 0] = request.origins;
     const start = initial(request.values, request.seasons);
-    let best = Number.POSITIVE_INFINITY;
-    let chosen: Constants = [LEVELS[0], SEASONS[0], CORRECTIONS[0]];
-    for (const level of LEVELS) {
-      for (const season of SEASONS) {
-        for (const correction of CORRECTIONS) {
-          const state = copy(start);
-          const error = run(state, request.values, first, [level, season, correction]);
-          if (error < best) {
-            best = error;
-            chosen = [level, season, correction];
-          }
-        }
-      }
-    }
+    const chosen = bestFit(GRID, (constants) => run(copy(start), request.values, first, constants));
     return request.origins.map((origin) => {
       run(start, request.values, origin, chosen);
       return ahead(start, request.horizon, chosen[2]);

@@ -1,4 +1,4 @@
-import type { Model } from './model.ts';
+import { bestFit, type Model } from './model.ts';
 
 const CONSTANTS = [0.05, 0.1, 0.2, 0.35] as const;
 
@@ -19,9 +19,7 @@ function fitted(name: string, make: (initial: number) => Intermittent): Model {
       const head = Math.min(first, 24);
       let initial = 0;
       for (let i = 0; i < head; i++) initial += values[i]! / head;
-      let best = Number.POSITIVE_INFINITY;
-      let chosen: number = CONSTANTS[0];
-      for (const constant of CONSTANTS) {
+      const chosen = bestFit(CONSTANTS, (constant) => {
         const model = make(initial);
         let error = 0;
         for (let t = 0; t < first; t++) {
@@ -29,11 +27,8 @@ function fitted(name: string, make: (initial: number) => Intermittent): Model {
           error += e * e;
           model.step(values[t]!, constant);
         }
-        if (error < best) {
-          best = error;
-          chosen = constant;
-        }
-      }
+        return error;
+      });
       const model = make(initial);
       let t = 0;
       return origins.map((origin) => {

@@ -30,3 +30,14 @@ export interface Model {
   /** Returns one row of `horizon` values per origin. They may be negative or NaN; the caller corrects them. */
   forecast(request: ModelRequest): Float64Array[];
 }
+
+/** Returns the first of the candidates with the least error. There must be one. */
+export function bestFit<T>(candidates: readonly T[], errorOf: (candidate: T) => number): T {
+  let best: T = candidates[0]!;
+  let least = Number.POSITIVE_INFINITY;
+  for (const candidate of candidates) {
+    const error = errorOf(candidate);
+    if (error < least) [best, least] = [candidate, error];
+  }
+  return best;
+}

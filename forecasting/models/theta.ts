@@ -1,4 +1,4 @@
-import type { Model } from './model.ts';
+import { bestFit, type Model } from './model.ts';
 import { valueAt } from './vectors.ts';
 
 const CONSTANTS = [0.05, 0.15, 0.3, 0.5, 0.8] as const;
@@ -57,9 +57,7 @@ function adjust(values: Float64Array, origin: number, season: number) {
 }
 
 function bestConstant(adjusted: Float64Array): number {
-  let best = Number.POSITIVE_INFINITY;
-  let chosen: number = CONSTANTS[0];
-  for (const constant of CONSTANTS) {
+  return bestFit(CONSTANTS, (constant) => {
     let level = valueAt(adjusted, 0);
     let error = 0;
     for (let i = 1; i < adjusted.length; i++) {
@@ -67,10 +65,6 @@ function bestConstant(adjusted: Float64Array): number {
       error += e * e;
       level += constant * e;
     }
-    if (error < best) {
-      best = error;
-      chosen = constant;
-    }
-  }
-  return chosen;
+    return error;
+  });
 }
