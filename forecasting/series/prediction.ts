@@ -137,7 +137,7 @@ function countIntervals(combination: Combination, values: Float64Array, coverage
     lower[h] = Math.min(m, low);
     upper[h] = Math.max(m, high);
   }
-  return { lower, upper, relativeVariance: relative };
+  return { lower, upper };
 }
 
 const horizonOf = (request: ForecastRequest): number =>

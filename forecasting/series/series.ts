@@ -24,8 +24,6 @@ export interface SeriesForecast {
   readonly mean: Float64Array;
   readonly lower: Float64Array;
   readonly upper: Float64Array;
-  /** For counts, the variance above the mean, relative to the square of the mean. */
-  readonly relativeVariance?: number;
 }
 
 /** Maximum number of steps: over a year of hours. */
