@@ -1,5 +1,6 @@
 import { isInFuture } from '../../protocol/core/clock-steps.ts';
 import type { RegionId } from '../../protocol/core/ids.ts';
+import { byBytes } from '../../protocol/core/math/integers.ts';
 import type { History, RegionDemand, ResourceDemand } from '../../protocol/demand/history.ts';
 import type { DemandHistory } from '../demand/history.ts';
 import { demandHistory } from '../demand/history.ts';
@@ -142,11 +143,7 @@ export class ShortSeries {
           short.push({ resource, demand });
       }
     }
-    short.sort(
-      (a, b) =>
-        b.demand.last - a.demand.last ||
-        (a.resource.key16 < b.resource.key16 ? -1 : a.resource.key16 > b.resource.key16 ? 1 : 0),
-    );
+    short.sort((a, b) => b.demand.last - a.demand.last || byBytes(a.resource.key16, b.resource.key16));
     return short.slice(0, limit).flatMap(({ resource, demand }) => {
       const known = demandHistory(this.#history, resource.key16, demand, now);
       return known ? [{ ...known, prior: profiles.prior(resource, demand.region) }] : [];

@@ -24,20 +24,15 @@ export interface StepAccuracy {
   readonly sums: Pick<AccuracySums, 'absolute' | 'actual' | 'scaled' | 'naive'>;
 }
 
-/** Accuracy of one model for series of one class in one region. */
-export interface AccuracyRow {
+/**
+ * Accuracy of one model for series of one class in one region. The figures are those of the next window, except
+ * `coverage` and `pinball`, which are those of the horizon: `null` until one has passed.
+ */
+export interface AccuracyRow extends Omit<StepAccuracy, 'step' | 'sums'> {
   readonly model: string;
   /** Class of the series, see `DemandClass`. */
   readonly class: string;
   readonly region: RegionId;
-  /** `samples`, `error`, `wape` and `bias` are those of the next window. */
-  readonly samples: number;
-  readonly error: number | null;
-  readonly wape: number | null;
-  readonly bias: number | null;
-  /** `coverage` and `pinball` are those of the horizon: `null` until one has passed. */
-  readonly coverage: number | null;
-  readonly pinball: number | null;
   readonly steps: readonly StepAccuracy[];
 }
 
@@ -75,15 +70,13 @@ interface Tally extends AccuracyTally {
   readonly horizon: AccuracySums;
 }
 
-interface NextForecast {
+interface OpenForecast {
   readonly forecast: DemandForecast;
   readonly region: RegionId;
 }
 
-interface Horizon {
-  readonly forecast: DemandForecast;
+interface Horizon extends OpenForecast {
   readonly until: number;
-  readonly region: RegionId;
   /** Requests in the previous horizon, if known. */
   readonly before: number | undefined;
   actual: number;
@@ -105,7 +98,7 @@ export class Accuracy {
   readonly #level: number;
   readonly #tallies = new Map<string, Tally>();
   readonly #horizons = new Map<string, Horizon>();
-  #forecasts = new Map<string, NextForecast>();
+  #forecasts = new Map<string, OpenForecast>();
   /** Actual requests by series, in the current window and in the previous one. */
   #actual = new Map<string, number>();
   #before = new Map<string, number>();

@@ -62,6 +62,8 @@ function fittedCurve(
   const selection = select(values, SEASONS, steps, { holdouts: HOLDOUTS, lean: true });
   if (selection.seasons.length === 0) return undefined;
   const counts = selection.class === 'counts';
+  // Hold-outs that span a whole day include its peak, whenever that is.
+  const options = { ...selection.options, spacing: Math.min(steps, SEASONS[0]) };
   const combination = combine(
     values,
     network !== undefined && !counts && total >= NETWORK_LEAST * values.length
@@ -69,17 +71,7 @@ function fittedCurve(
       : selection.models,
     steps,
     selection.seasons,
-    counts
-      ? // Hold-outs that span a whole day include its peak, whenever that is.
-        { ...selection.options, spacing: Math.min(steps, SEASONS[0]) }
-      : {
-          ...selection.options,
-          spacing: Math.min(steps, SEASONS[0]),
-          metric: 'absolute',
-          power: POWER,
-          blocks: 1,
-          challenger: NETWORK,
-        },
+    counts ? options : { ...options, metric: 'absolute', power: POWER, blocks: 1, challenger: NETWORK },
   );
   const { excess, scale } = overdispersion(combination);
   const relativeVariance = scale > 0 ? Math.max(0, Math.min(4, excess / scale)) : 1;

@@ -28,16 +28,13 @@ export function profile(options: ProfileOptions): Model {
           weight *= options.discount;
         }
         for (let i = 0; i < season; i++) base[i]! /= total;
-        let ratio = 1;
-        if (options.recent > 0) {
-          let seen = 0;
-          let expected = 0;
-          for (let i = 1; i <= options.recent; i++) {
-            seen += values[origin - i]!;
-            expected += base[season - 1 - ((i - 1) % season)]!;
-          }
-          ratio = expected > 0 ? seen / expected : 1;
+        let seen = 0;
+        let expected = 0;
+        for (let i = 1; i <= options.recent; i++) {
+          seen += values[origin - i]!;
+          expected += base[season - 1 - ((i - 1) % season)]!;
         }
+        const ratio = expected > 0 ? seen / expected : 1;
         const out = new Float64Array(horizon);
         for (let h = 0; h < horizon; h++) out[h] = base[h % season]! * ratio;
         return out;

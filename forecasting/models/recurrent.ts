@@ -141,19 +141,9 @@ export function backward(
     const candidateError = error * (1 - update[u]!) * (1 - candidate[u]! * candidate[u]!);
     const updateError = error * (before[u]! - candidate[u]!) * update[u]! * (1 - update[u]!);
     const resetError = candidateError * inner[u]! * reset[u]! * (1 - reset[u]!);
-    spread(parameters, gradient, 0, u, updateError, updateError, input, before, past);
-    spread(parameters, gradient, GATE, u, resetError, resetError, input, before, past);
-    spread(
-      parameters,
-      gradient,
-      2 * GATE,
-      u,
-      candidateError,
-      candidateError * reset[u]!,
-      input,
-      before,
-      past,
-    );
+    spread(parameters, gradient, 0, u, updateError, updateError, step, past);
+    spread(parameters, gradient, GATE, u, resetError, resetError, step, past);
+    spread(parameters, gradient, 2 * GATE, u, candidateError, candidateError * reset[u]!, step, past);
   }
   return past;
 }
@@ -166,8 +156,7 @@ function spread(
   u: number,
   inputError: number,
   stateError: number,
-  input: Float64Array,
-  before: Float64Array,
+  { input, before }: Step,
   past: Float64Array,
 ): void {
   gradient[base + UNITS * (INPUTS + UNITS) + u]! += inputError;

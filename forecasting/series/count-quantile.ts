@@ -21,25 +21,15 @@ export function countQuantile(mean: number, variance: number, p: number, nearest
   }
   // Compute each probability from the previous one, which avoids the gamma function.
   const limit = mean + 40 * Math.sqrt(Math.max(variance, mean)) + 40;
-  if (excess < EXCESS_LEAST) {
-    let probability = Math.exp(-mean);
-    let sum = probability;
-    let k = 0;
-    while (sum < p && k < limit) {
-      k++;
-      probability *= mean / k;
-      sum += probability;
-    }
-    return nearest && k > 0 && 2 * p < 2 * sum - probability ? k - 1 : k;
-  }
+  const isPoisson = excess < EXCESS_LEAST;
   const shape = 1 / excess;
   const success = mean / (mean + shape);
-  let probability = Math.exp(shape * Math.log1p(-success));
+  let probability = Math.exp(isPoisson ? -mean : shape * Math.log1p(-success));
   let sum = probability;
   let k = 0;
   while (sum < p && k < limit) {
     k++;
-    probability *= (success * (shape + k - 1)) / k;
+    probability *= isPoisson ? mean / k : (success * (shape + k - 1)) / k;
     sum += probability;
   }
   return nearest && k > 0 && 2 * p < 2 * sum - probability ? k - 1 : k;

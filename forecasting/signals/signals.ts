@@ -1,5 +1,6 @@
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import type { Key16, RegionId, SiteId } from '../../protocol/core/ids.ts';
+import { getOrCreate } from '../../protocol/core/maps.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 import type { DemandForecast, DemandRequest } from '../demand/history.ts';
 import { countQuantile } from '../series/count-quantile.ts';
@@ -133,11 +134,8 @@ export class Signals {
       regions: evaluations,
     });
     this.#evaluationsOf.set(source, open + 1);
-    for (const evaluation of evaluations) {
-      const others = this.#evaluationsBySeries.get(evaluation.series);
-      if (others === undefined) this.#evaluationsBySeries.set(evaluation.series, new Set([evaluation]));
-      else others.add(evaluation);
-    }
+    for (const one of evaluations)
+      getOrCreate(this.#evaluationsBySeries, one.series, () => new Set<RegionEvaluation>()).add(one);
     return true;
   }
 
