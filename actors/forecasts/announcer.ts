@@ -153,15 +153,10 @@ class Announcer implements Behavior<Message> {
       [...this.#announcements].flatMap(([reporter, list]) =>
         list
           .filter(({ at }) => now >= at - LEAD_MS)
-          .map(({ key16, at, expect, region }) => ({ key16, at, expect, pops: popsFor(region) }))
-          .filter(({ pops }) => pops > 0)
-          .map(({ key16, at, expect, pops }) => ({
-            key16,
-            reporter,
-            size: 0,
-            requests: expect / pops,
-            start: at,
-          })),
+          .flatMap(({ key16, at, expect, region }) => {
+            const pops = popsFor(region);
+            return pops > 0 ? [{ key16, reporter, size: 0, requests: expect / pops, start: at }] : [];
+          }),
       ),
     );
   }

@@ -14,11 +14,13 @@ const WINDOWS_KEY = 'windows';
  */
 const BATCH = { savedSeries: 128, restoredRows: 32 };
 
-export interface DemandArchiveDeps extends Pick<World, 'log' | 'metrics'> {
+export interface DemandTables {
   readonly history: Table<HistoryRow[1]>;
   readonly learned: Table<unknown>;
   readonly accuracy: Table<AccuracyTally>;
 }
+
+type DemandArchiveDeps = DemandTables & Pick<World, 'log' | 'metrics'>;
 
 /** Stores the planner's state, with one row per resource and per accuracy tally. */
 export class DemandArchive {

@@ -1,4 +1,3 @@
-import type { AccuracyTally } from '../../forecasting/demand/accuracy.ts';
 import type {
   EpochForecast,
   Explanation,
@@ -16,18 +15,16 @@ import type { Decision } from '../../protocol/consensus/decision/decision.ts';
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import { coded, codeOf, PresageError } from '../../protocol/core/errors.ts';
 import type { Key16, PopId, RegionId } from '../../protocol/core/ids.ts';
-import type { Table } from '../../protocol/core/ports/database.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import type { ReplicaSource } from '../../protocol/core/replica.ts';
 import { type Flow, type FlowShares, mergeFlows, scaled } from '../../protocol/demand/flows.ts';
-import type { HistoryRow } from '../../protocol/demand/history.ts';
 import { isPast, PAST_PROTOCOL, PastWindows } from '../../protocol/demand/past.ts';
 import type { Capacities, Summary } from '../../protocol/demand/summary.ts';
 import type { Observation } from '../../protocol/demand/window.ts';
 import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
-import { DemandArchive } from './archive.ts';
+import { DemandArchive, type DemandTables } from './archive.ts';
 
 export type ForecasterMessage =
   | { readonly type: 'summary'; readonly summary: Summary }
@@ -91,15 +88,9 @@ export interface EpochRecord {
 }
 
 /** Metadata of the active plan. */
-export interface PlanState {
+export interface PlanState extends Pick<PlanSummary, 'basis' | 'height' | 'hash' | 'charterDiffers'> {
   readonly epoch: number;
   readonly madeAt: number;
-  readonly basis: 'agreed' | 'own';
-  /** Height of the decision, or 0 if there is none. */
-  readonly height: number;
-  readonly hash: string;
-  /** Whether the decision was made under a different charter than this PoP has. */
-  readonly charterDiffers: boolean;
 }
 export interface ListedPlan extends PlanState, PlanList {}
 
@@ -119,7 +110,7 @@ export interface ForecastExplanation extends Explanation {
   readonly planned: PlanState;
 }
 
-export interface ForecasterDeps extends Pick<World, 'demand' | 'events'> {
+export interface ForecasterDeps extends DemandTables, Pick<World, 'demand' | 'events'> {
   /** Starts a planner thread. Called at every start of the actor. */
   readonly planner: () => PlannerThread;
   /** Parameters of the neural network that assists forecasts, if one has been trained. */
@@ -128,9 +119,6 @@ export interface ForecasterDeps extends Pick<World, 'demand' | 'events'> {
   readonly members: () => readonly PlannerMember[];
   readonly peers: Pick<Peers, 'self'>;
   readonly streams: Streams;
-  readonly history: Table<HistoryRow[1]>;
-  readonly learned: Table<unknown>;
-  readonly accuracy: Table<AccuracyTally>;
   readonly epochMs: number;
   capacities(): Capacities;
   shares(): readonly FlowShares[];
@@ -145,14 +133,15 @@ const graceMs = (epochMs: number) => Math.min(2_000, epochMs / 5);
 const EPOCHS_KEPT = 120;
 const PAST_CALL_MS = 10_000;
 
+const noCounts = () => ({ summaries: 0, requests: 0, pulls: 0, pulledBytes: 0, speculativeBytes: 0 });
+
 /** Passes the summaries of all PoPs to the planner. Once per epoch, it requests forecasts and activates a plan. */
 export function createForecaster(deps: ForecasterDeps): CreateBehavior<Message> {
   let starts = 0;
   return async (context) => {
     const thread = deps.planner();
-    const { history, learned, accuracy } = deps;
     const { log, metrics } = context;
-    const archive = new DemandArchive({ history, learned, accuracy, log, metrics });
+    const archive = new DemandArchive({ ...deps, log, metrics });
     await archive.restore(thread.remote).catch(async (error: unknown) => {
       await thread.terminate();
       throw error;
@@ -177,9 +166,7 @@ class Forecaster implements Behavior<Message> {
   #planning = false;
   #forecastMs = 0;
   #planned: PlanState;
-  #pulls = { pulls: 0, pulledBytes: 0, speculativeBytes: 0 };
-  #summaries = 0;
-  #requests = 0;
+  #counts = noCounts();
   #startedAt: number;
   /** Monotonic ms at which the windows of the last epochs ended. */
   readonly #closedAt = new BoundedMap<number, number>(EPOCHS_KEPT);
@@ -235,9 +222,9 @@ class Forecaster implements Behavior<Message> {
         this.#context.pipe(planner.setCharter(message.charter, message.hash));
         return;
       case 'mirrored':
-        this.#pulls.pulls += 1;
-        this.#pulls.pulledBytes += message.size;
-        if (message.source === 'speculative') this.#pulls.speculativeBytes += message.size;
+        this.#counts.pulls += 1;
+        this.#counts.pulledBytes += message.size;
+        if (message.source === 'speculative') this.#counts.speculativeBytes += message.size;
         return;
       case 'signals':
         this.#context.pipe(planner.addSignals(message.signals, this.#deps.demand.now()));
@@ -312,8 +299,8 @@ class Forecaster implements Behavior<Message> {
   #fold(summary: Summary): void {
     this.#context.pipe(this.#planner.addSummary(summary), (risen) => {
       if (risen === undefined) return;
-      this.#summaries += 1;
-      this.#requests += summary.requests;
+      this.#counts.summaries += 1;
+      this.#counts.requests += summary.requests;
       this.#newest.set(summary.pop, summary);
       for (const { key16, region, perMinute, usualPerMinute } of risen) {
         this.#deps.events.emit('trend', { key16, region, perMinute, usualPerMinute });
@@ -402,9 +389,7 @@ class Forecaster implements Behavior<Message> {
       endedAt: now,
       resources,
       forecasts,
-      summaries: this.#summaries,
-      requests: this.#requests,
-      ...this.#pulls,
+      ...this.#counts,
       basis: 'undecided',
       decision: undefined,
       planHash: undefined,
@@ -413,9 +398,7 @@ class Forecaster implements Behavior<Message> {
     });
     if (this.#epochs.length > EPOCHS_KEPT) this.#epochs.shift();
     this.#startedAt = now;
-    this.#pulls = { pulls: 0, pulledBytes: 0, speculativeBytes: 0 };
-    this.#summaries = 0;
-    this.#requests = 0;
+    this.#counts = noCounts();
   }
 
   #activate(plan: PlanSummary, decision: Decision | undefined): void {

@@ -191,11 +191,6 @@ export class ReplicationQueue {
   }
 
   async #pace(bytes: number): Promise<void> {
-    const { clock } = this.#deps;
-    for (;;) {
-      const wait = this.#bandwidth.take(bytes, clock.monotonic());
-      if (wait === 0) return;
-      await sleep(clock, wait);
-    }
+    for (let ms = this.take(bytes); ms !== 0; ms = this.take(bytes)) await sleep(this.#deps.clock, ms);
   }
 }

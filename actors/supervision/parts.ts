@@ -1,4 +1,3 @@
-import type { AccuracyTally } from '../../forecasting/demand/accuracy.ts';
 import type { PlannerMember } from '../../forecasting/planner/messages.ts';
 import type { PlannerOptions } from '../../forecasting/planner/planner.ts';
 import type { PlannerThread } from '../../forecasting/planner/thread.ts';
@@ -12,7 +11,6 @@ import type { Gossip } from '../../protocol/core/ports/gossip.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 import type { Replica, ReplicaSource } from '../../protocol/core/replica.ts';
-import type { HistoryRow } from '../../protocol/demand/history.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
 import type { Location } from '../../protocol/placement/location.ts';
 import type { ReplicaUtility } from '../../protocol/placement/replica-utility.ts';
@@ -25,6 +23,7 @@ import type { Audience } from '../../protocol/sites/audience.ts';
 import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { OwnAnnouncement } from '../forecasts/announcer.ts';
+import type { DemandTables } from '../forecasts/archive.ts';
 import type { StoredListing } from '../forecasts/new-files.ts';
 import type { NoticeStore } from '../invalidation/notice-store.ts';
 import type { PurgeArchive } from '../invalidation/purge-archive.ts';
@@ -88,7 +87,7 @@ export interface PopNetwork {
   follows(pop: PopId): boolean;
 }
 
-export interface PopStorage {
+export interface PopStorage extends DemandTables {
   readonly database: Database;
   readonly notices: NoticeStore;
   readonly purges: PurgeSet;
@@ -96,9 +95,6 @@ export interface PopStorage {
   readonly texts: TextRecords;
   readonly replicas: ReplicaStore;
   readonly utility: ReplicaUtility;
-  readonly history: Table<HistoryRow[1]>;
-  readonly learned: Table<unknown>;
-  readonly accuracy: Table<AccuracyTally>;
   readonly announcements: Table<OwnAnnouncement>;
   readonly newFiles: Table<StoredListing>;
 }

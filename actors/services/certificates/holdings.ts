@@ -130,7 +130,7 @@ export class Holdings {
         open: past(open),
         failure: failure && { ...failure, retryAt: Math.max(0, Math.floor(failure.retryAt + stepMs)) },
       });
-    for (const listener of this.#listeners) listener();
+    this.#notify();
   }
 
   /** Serves a certificate from now on. */

@@ -21,14 +21,11 @@ import type {
   ReplicaIndex,
   Validity,
 } from '../../../protocol/core/replica.ts';
-import type { Estimates, UtilityExplanation } from '../../../protocol/placement/replica-utility.ts';
-import type { SitePolicy } from '../../../protocol/placement/tracked-resources.ts';
-import type { PurgeSet } from '../../../protocol/purge/invalidation/purge-set.ts';
-import { Catalogue } from '../../../protocol/replication/catalogue/catalogue.ts';
+import type { UtilityExplanation } from '../../../protocol/placement/replica-utility.ts';
+import { Catalogue, type CatalogueOptions } from '../../../protocol/replication/catalogue/catalogue.ts';
 import type { CatalogueChange, Moment } from '../../../protocol/replication/catalogue/change.ts';
 import { HeldReplica } from '../../../protocol/replication/catalogue/held-replica.ts';
 import { type VariantId, variantHash, variantId } from '../../../protocol/replication/catalogue/versions.ts';
-import type { Trust } from '../../../protocol/replication/provenance/trust.ts';
 import { META, nextIncarnation } from './meta.ts';
 import { Scrubber, type StorageRule } from './scrubber.ts';
 import {
@@ -47,19 +44,13 @@ const ROUTINE_MS = 60_000;
 
 type StoreWorld = Omit<World, 'events'>;
 
-export interface ReplicaStoreDeps {
-  readonly self: PopId;
+export interface ReplicaStoreDeps
+  extends Pick<CatalogueOptions, 'self' | 'purges' | 'trust' | 'sitePolicy' | 'estimates' | 'reconciled'> {
   readonly database: Database;
   /** Bodies that are too large for an entry. */
   readonly blobs: Blobs;
   /** Opens the store of records and small bodies, which asks the policy what to evict. */
   openEntries(policy: EntryPolicy): Promise<Entries>;
-  readonly purges: PurgeSet;
-  readonly trust: Trust;
-  readonly sitePolicy?: SitePolicy | undefined;
-  readonly estimates?: Estimates | undefined;
-  /** Whether this PoP has all purges of at least one peer. */
-  readonly reconciled: () => boolean;
   readonly hybrid: HybridClock;
   /** Table in which the demand for replicas is saved. */
   readonly learned: Table<unknown>;

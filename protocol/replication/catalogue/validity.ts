@@ -10,7 +10,7 @@ import { type Versions, variantHash, variantId } from './versions.ts';
 export interface ValidityOptions {
   readonly purges: PurgeSet;
   readonly trust: Trust;
-  /** Whether purges are reconciled with the peers. */
+  /** Whether purges are reconciled: this PoP has all those of at least one peer. */
   readonly reconciled: () => boolean;
   /** Returns a site's `cutOff` rule, which applies while purges are not reconciled. */
   readonly cutOff: (site: SiteId) => 'serve-stale' | 'revalidate';
