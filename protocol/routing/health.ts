@@ -119,17 +119,12 @@ export class Hysteresis {
 
   /** Records the result of a check. Returns the new state. */
   record(ok: boolean): RoutingHealth {
-    if (this.#health === undefined) {
-      this.#health = ok ? 'up' : 'sick';
-      return this.#health;
-    }
-    if (ok === (this.#health === 'up')) this.#streak = 0;
-    else {
-      this.#streak += 1;
-      if (this.#streak >= (ok ? SUCCESSES : FAILURES)) {
-        this.#health = ok ? 'up' : 'sick';
-        this.#streak = 0;
-      }
+    const seen = ok ? 'up' : 'sick';
+    this.#health ??= seen;
+    this.#streak = seen === this.#health ? 0 : this.#streak + 1;
+    if (this.#streak >= (ok ? SUCCESSES : FAILURES)) {
+      this.#health = seen;
+      this.#streak = 0;
     }
     return this.#health;
   }
