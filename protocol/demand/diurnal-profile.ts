@@ -1,4 +1,5 @@
 import type { RegionId } from '../core/ids.ts';
+import type { Counts } from './rings.ts';
 
 const HOURS = 24;
 const HOUR_MS = 3_600_000;
@@ -59,10 +60,7 @@ export class DiurnalProfile {
   }
 
   /** Adds the hourly counts of a region that were read from its ring. */
-  replay(
-    region: RegionId,
-    { start, stepMs, values }: { start: number; stepMs: number; values: number[] },
-  ): void {
+  replay(region: RegionId, { start, stepMs, values }: Counts): void {
     values.forEach((count, i) => {
       if (count > 0) this.add(region, start + i * stepMs, count);
     });

@@ -1,3 +1,5 @@
+import { countBits } from '../core/math/integers.ts';
+
 // Co-requested files. A client that requests one file often requests certain others right after it, even if no markup
 // that Presage parses links them. PoPs count such pairs within visits, which are the requests of one client network
 // within a minute, and exchange the counts in their summaries.
@@ -27,12 +29,6 @@ export interface CoRequestCount {
 }
 
 const bitOf = (pop: number): number => 1 << (pop & 31);
-
-function bitCount(bits: number): number {
-  let count = 0;
-  for (let rest = bits; rest !== 0; rest &= rest - 1) count += 1;
-  return count;
-}
 
 /**
  * Counts, over all PoPs, how often one resource follows another within a visit. Each resource with co-requested files
@@ -123,7 +119,7 @@ export class CoRequestCounts {
     for (let place = row * CO_REQUESTED_MAX; place < (row + 1) * CO_REQUESTED_MAX; place += 1) {
       const coRequest = this.#coRequested[place] ?? NONE;
       const pops = this.#pops[place] ?? 0;
-      if (coRequest !== NONE && ((pops & bitOf(pop)) !== 0 || bitCount(pops) > maxFaulty))
+      if (coRequest !== NONE && ((pops & bitOf(pop)) !== 0 || countBits(pops) > maxFaulty))
         visit(coRequest, (this.#counts[place] ?? 0) / visits, this.#counts[place] ?? 0);
     }
   }

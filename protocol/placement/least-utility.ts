@@ -61,10 +61,6 @@ export class EvictableMap<Key, Value> {
     return slot.value;
   }
 
-  leastUtility(random: Random, utilityOf: (value: Value) => number, sample?: number): Value | undefined {
-    return leastUtility(this.#list, random, ({ value }) => utilityOf(value), sample)?.value;
-  }
-
   /** Returns the value to evict for a new one of this utility, unless its own utility is higher. */
   displacedBy(
     utility: number,
@@ -73,7 +69,7 @@ export class EvictableMap<Key, Value> {
     sample: number,
   ): Value | undefined {
     if (utility < this.#bar.utility && this.#bar.refusals-- > 0) return undefined;
-    const least = this.leastUtility(random, utilityOf, sample);
+    const least = leastUtility(this.#list, random, ({ value }) => utilityOf(value), sample)?.value;
     if (least === undefined || utility === Number.POSITIVE_INFINITY) return least;
     const its = utilityOf(least);
     if (its <= utility) return least;

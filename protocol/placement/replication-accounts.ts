@@ -1,3 +1,5 @@
+import { getOrCreate } from '../core/maps.ts';
+
 /** Target share of replicated bytes that stay unused. */
 const UNUSED = 0.4;
 /** Learning rate of trust. */
@@ -58,6 +60,7 @@ const paysLater = ({ kind }: ReplicationAccount): boolean => kind === 'demand';
 
 /** Trust before the first outcome. */
 const FIRST_TRUST = 1;
+const NEW_ACCOUNT = { trust: FIRST_TRUST, copies: 0, bytes: 0, usedBytes: 0, evictedBytes: 0 };
 
 /** Totals over a set of proactive replicas. Bytes that are neither used nor evicted still wait for their first use. */
 export interface ReplicationOutcome {
@@ -281,13 +284,7 @@ export class ReplicationAccounts {
   }
 
   #open(kind: ReplicationKind, reporter: number): OpenAccount {
-    const id = `${kind} ${reporter}`;
-    const known = this.#accounts.get(id);
-    if (known) return known;
-    const account = { kind, reporter, trust: FIRST_TRUST };
-    const opened = { ...account, copies: 0, bytes: 0, usedBytes: 0, evictedBytes: 0 };
-    this.#accounts.set(id, opened);
-    return opened;
+    return getOrCreate(this.#accounts, `${kind} ${reporter}`, () => ({ kind, reporter, ...NEW_ACCOUNT }));
   }
 
   #book(account: OpenAccount, copies: number, bytes: number): void {

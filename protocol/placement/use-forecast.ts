@@ -1,4 +1,5 @@
 import { BoundedMap } from '../core/bounded-map.ts';
+import { getOrCreate } from '../core/maps.ts';
 
 // One request at another PoP says little about a file, but the fate of similar files says much. Each file that clients
 // want elsewhere opens a *prediction* for its classes, and the first request here confirms it. That happens whether the
@@ -89,7 +90,7 @@ export class UseForecast {
   open(resource: number, classes: readonly number[], now: number): void {
     this.#age(now);
     const predictions = this.#predictions.get(resource) ?? [];
-    const tallies = classes.map((id) => this.#tallyOf(id));
+    const tallies = classes.map((id) => getOrCreate(this.#classes, id, () => new Tally()));
     const entered = tallies.filter((tally) => !predictions.some((one) => one.entered.includes(tally)));
     if (entered.length === 0) return;
     // `slice` and `concat` reserve no room to grow.
@@ -201,13 +202,5 @@ export class UseForecast {
         tally.requested[span] = (tally.requested[span] ?? 0) + requests;
       }
     }
-  }
-
-  #tallyOf(id: number): Tally {
-    const known = this.#classes.get(id);
-    if (known) return known;
-    const tally = new Tally();
-    this.#classes.set(id, tally);
-    return tally;
   }
 }

@@ -1,4 +1,5 @@
 import type { PopId } from '../core/ids.ts';
+import { addCount } from '../core/maps.ts';
 import { CHUNK_BYTES } from '../core/ports/blobs.ts';
 import { type FetchSource, isNear } from '../placement/miss-cost.ts';
 import { INLINE_BYTES } from './messages.ts';
@@ -29,9 +30,6 @@ export class InlineBodies {
   }
 
   release(pop: PopId, inlineBytes: number): void {
-    if (inlineBytes <= INLINE_BYTES) return;
-    const pending = this.pending(pop) - inlineBytes;
-    if (pending > 0) this.#pending.set(pop, pending);
-    else this.#pending.delete(pop);
+    if (inlineBytes > INLINE_BYTES) addCount(this.#pending, pop, -inlineBytes);
   }
 }

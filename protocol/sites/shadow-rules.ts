@@ -1,6 +1,7 @@
 import type { Site } from '../cluster/charter/charter.ts';
 import type { Rule } from '../cluster/charter/rule.ts';
 import type { ResourceKey } from '../core/ids.ts';
+import { getOrCreate } from '../core/maps.ts';
 
 // Rules in shadow mode are kept apart in `Site.trial`, so that nothing that serves clients can apply them by mistake.
 
@@ -46,14 +47,9 @@ const owners = new WeakMap<Site, ReadonlyMap<Rule, string>>();
 
 /** Returns the name of the group to which a rule in shadow mode belongs; undefined for a live rule. */
 export function shadowOfRule(site: Site, rule: Rule): string | undefined {
-  let known = owners.get(site);
-  if (!known) {
-    known = new Map(
-      [...shadowGroupsOf(site)].flatMap(([name, rules]) => rules.map((one) => [one, name] as const)),
-    );
-    owners.set(site, known);
-  }
-  return known.get(rule);
+  const pairs = () =>
+    [...shadowGroupsOf(site)].flatMap(([name, rules]) => rules.map((one) => [one, name] as const));
+  return getOrCreate(owners, site, () => new Map(pairs())).get(rule);
 }
 
 /** Returns rules of the candidate as an operator would write them: with `trial = true` unless they are live. */

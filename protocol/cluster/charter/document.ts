@@ -1,14 +1,14 @@
 import { hash, type KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { codeOf, PresageError } from '../../core/errors.ts';
-import type { RegionId, SiteId } from '../../core/ids.ts';
+import type { RegionId } from '../../core/ids.ts';
 import { upgradeCharter } from '../../core/legacy/charter.ts';
 import { decode, encode } from '../../core/wire/codec.ts';
-import { bytes, regionId, rows, text, uint } from '../../core/wire/schemas.ts';
+import { bytes, regionId, rows, siteId, text, uint } from '../../core/wire/schemas.ts';
 import type { Delegation } from '../membership/delegation.ts';
 import { type Genesis, genesisBytes, genesisSchema } from '../membership/genesis.ts';
 import { checkCertificates } from './acme.ts';
-import { type Charter, type Normalization, type Site, VERIFY_RULES } from './charter.ts';
+import { type Charter, type Site, VERIFY_RULES } from './charter.ts';
 import {
   FEATURE_NAME_MAX,
   FEATURES_MAX,
@@ -75,7 +75,7 @@ const accessKey = v.pipe(
   v.transform(([id, isPublic, key]) => (isPublic ? { id, publicKey: key } : { id, secret: key })),
 );
 const site = v.strictTuple([
-  v.pipe(text(64, 1), v.regex(/^[a-z0-9][a-z0-9._-]*$/, 'id of a site')),
+  siteId,
   rows(v.pipe(name, v.regex(/^(\*|[a-z0-9._-]+)$/, 'host name in lower case, or *')), HOSTS_MAX),
   v.pipe(text(2048, 1), v.regex(/^https?:\/\/[^\s/?#]+/, 'base URL of an origin')),
   v.nullable(name),
@@ -277,20 +277,15 @@ function siteOf(row: v.InferOutput<typeof site>): Site {
     originPrice,
     httpsRedirect,
   ] = row;
-  const normalise: Normalization = {
-    dropParameters: drop,
-    sortParameters: sort === 1,
-    ignoreQuery: ignore === 1,
-  };
   return {
-    id: id as SiteId,
+    id,
     hosts,
     origin,
     ...(originHost !== null && { originHost }),
     ...(originPrice !== null && { originPrice }),
     ...(httpsRedirect !== null && { httpsRedirect }),
     secret,
-    normalise,
+    normalise: { dropParameters: drop, sortParameters: sort === 1, ignoreQuery: ignore === 1 },
     allow: allow.filter((name) => name !== AUTO_SHIELD && name !== STATED_PREFETCH),
     ...(verify !== null && { verify }),
     private: isPrivate === 1,

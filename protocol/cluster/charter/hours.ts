@@ -1,3 +1,4 @@
+import { attempt } from '../../core/attempt.ts';
 import type { RegionId } from '../../core/ids.ts';
 
 export const DAY_MINUTES = 24 * 60;
@@ -35,14 +36,7 @@ export function tariffAt(all: readonly RegionHours[], region: RegionId, now: num
   };
 }
 
-export function isTimeZone(name: string): boolean {
-  try {
-    localMinute(name, 0);
-    return true;
-  } catch {
-    return false;
-  }
-}
+export const isTimeZone = (name: string): boolean => attempt(() => localMinute(name, 0)) !== undefined;
 
 /** Converts `HH:MM` to minutes after midnight. */
 export const minuteOf = (time: string): number => 60 * Number(time.slice(0, 2)) + Number(time.slice(3));

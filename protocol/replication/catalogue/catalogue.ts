@@ -235,12 +235,11 @@ export class Catalogue {
       existing &&
       existing.content === replica.content &&
       existing.receivedAt >= replica.receivedAt &&
-      !isInFuture(existing.receivedAt, now.demand)
+      !isInFuture(existing.receivedAt, now.demand) &&
+      this.validity.of(existing) === 'valid'
     ) {
-      if (this.validity.of(existing) === 'valid') {
-        draft.replica = existing;
-        return draft;
-      }
+      draft.replica = existing;
+      return draft;
     }
     if (!replica.body && replica.size > this.#options.budgetBytes) return draft;
     if (this.validity.isTrusted(replica) && !this.#isUnannounced(replica, id))
