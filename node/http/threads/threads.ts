@@ -1,6 +1,9 @@
 import { randomBytes } from 'node:crypto';
+import { sum } from '../../../protocol/core/math/sum.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { SharedEntries } from '../../../protocol/core/ports/entries.ts';
 import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
+import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import type { Invalidations } from '../../../protocol/purge/invalidation/scopes.ts';
 import type { ListenerSpec } from '../../config/listeners.ts';
 import { formsMemory, SharedForms } from '../delivery/shared-forms.ts';
@@ -42,7 +45,7 @@ export interface HttpThreadsOptions extends Pick<WorkerSettings, 'keepsHeads' | 
 
 /** Starts the HTTP threads, and gives them their listeners. */
 export class HttpThreads implements ListenerGroup {
-  readonly #edge: EdgeCore;
+  readonly #clock: Clock;
   readonly #supervisors: readonly ThreadSupervisor[];
   #plan: ListenerPlan = { listeners: [], tls: undefined };
   #bindings: readonly Binding[] = [];
@@ -97,7 +100,7 @@ export class HttpThreads implements ListenerGroup {
       max: options.maxConnections,
       used: () => sum(totalsOf(settings.connections)),
     });
-    this.#edge = edge;
+    this.#clock = deps.clock;
     this.#supervisors = Array.from(
       { length: threads },
       (_, number) => new ThreadSupervisor(number, settings, { edge, changes, publisher }),
@@ -152,23 +155,20 @@ export class HttpThreads implements ListenerGroup {
   }
 
   async unfinished(): Promise<number> {
-    return sum(await this.#each((supervisor) => supervisor.call((worker) => worker.unfinished())));
+    const counts = await this.#each((supervisor) => supervisor.call((worker) => worker.unfinished()));
+    return sum(counts.map((count) => count ?? 0));
   }
 
   async threads(): Promise<ThreadState[]> {
-    await this.#within(
-      REPLY_MS,
-      this.#each((supervisor) => supervisor.collect()),
-    );
+    const collected = this.#each((supervisor) => supervisor.collect());
+    await atMost(this.#clock, REPLY_MS, collected);
     return this.#supervisors.map(({ state }) => state);
   }
 
   async close(graceMs = 0, onCut?: (connections: number) => void): Promise<void> {
-    await this.#within(
-      graceMs,
-      this.#each((supervisor) => supervisor.close()),
-    );
-    const cut = await this.#within(REPLY_MS, this.unfinished());
+    const closed = this.#each((supervisor) => supervisor.close());
+    await atMost(this.#clock, graceMs, closed);
+    const cut = await atMost(this.#clock, REPLY_MS, this.unfinished());
     if (cut) onCut?.(cut);
     await this.threads();
     await this.#each((supervisor) => supervisor.terminate());
@@ -176,13 +176,6 @@ export class HttpThreads implements ListenerGroup {
 
   #each<T>(run: (supervisor: ThreadSupervisor, number: number) => Promise<T>): Promise<T[]> {
     return Promise.all(this.#supervisors.map(run));
-  }
-
-  /** Returns `undefined` if the result takes longer than `timeoutMs`. */
-  #within<T>(timeoutMs: number, result: Promise<T>): Promise<T | undefined> {
-    const late = Promise.withResolvers<undefined>();
-    const cancel = this.#edge.context.deps.clock.after(timeoutMs, () => late.resolve(undefined));
-    return Promise.race([result, late.promise]).finally(cancel);
   }
 
   /** Gives every thread the TCP addresses. Unix sockets cannot be shared, so the first thread gets them. */
@@ -194,6 +187,3 @@ export class HttpThreads implements ListenerGroup {
     );
   }
 }
-
-const sum = (numbers: readonly (number | undefined)[]): number =>
-  numbers.reduce<number>((total, one = 0) => total + one, 0);
