@@ -3,14 +3,14 @@ import { codeOf } from '../../../protocol/core/errors.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
+import { totalLength } from '../../../protocol/core/total-length.ts';
 import { Sampler } from '../../../protocol/demand/sampler.ts';
 import type { Client } from '../admission/client.ts';
 import type { Admitted } from '../admission/exchange.ts';
 import type { CountedRequest, Resolved } from '../admission/request.ts';
-import type { Demand, FinishedRequest, Served } from '../cache/observation.ts';
+import type { Demand, Served } from '../cache/observation.ts';
 import type { CacheResult } from '../cache/source.ts';
 import type { EdgeCore } from '../edge.ts';
-import type { Fields } from '../semantics/fields.ts';
 import type { RequestTap } from '../tap/tap.ts';
 import { openWait, type PlainWait } from '../waits.ts';
 
@@ -22,17 +22,9 @@ const ANY_HEAD = { method: 'GET', rawHeaders: [], httpVersionMajor: 1 };
 const LOADS = { perSecond: 20, burst: 100 };
 
 /** A request that a thread has served. */
-export interface RequestLogRow {
-  readonly method: string;
-  readonly host: string;
-  readonly target: string;
-  readonly secure: boolean;
-  readonly hasAuthorization: boolean;
-  readonly negotiation: Fields;
-  readonly clientHeaders: string;
+export interface RequestLogRow extends Omit<CountedRequest['request'], 'isIdentified'> {
   /** Set only for a response that is not reusable. */
   readonly isIdentified: boolean;
-  readonly mayBeMember: boolean;
   readonly kind: CacheResult;
   readonly rule: string | undefined;
   readonly variant: string | undefined;
@@ -46,8 +38,7 @@ export interface RequestLogRow {
   readonly at: number;
   readonly waitMs: number | undefined;
   readonly wait: PlainWait | undefined;
-  readonly head: FinishedRequest['head'] | undefined;
-  /** See `Served.sampled`. Above 0, the row has a head. */
+  /** See `Served.sampled`. Above 0, the row has the real head. */
   readonly sampled: number;
   /** See `Sampler.weigh`. With 0, the row sums up requests that the metrics do not tell apart. */
   readonly weight: number;
@@ -143,7 +134,7 @@ export class RequestLog {
       at,
       waitMs,
       wait: weight > 0 ? waitOf?.() : undefined,
-      head: this.#keepsHeads || sampled > 0 ? request.head : undefined,
+      head: this.#keepsHeads || sampled > 0 ? request.head : ANY_HEAD,
       sampled,
       weight,
       count: 1,
@@ -153,7 +144,7 @@ export class RequestLog {
     this.#rows.push(row);
     sums?.set(labels, row);
     // Even without `head`, a substring keeps the whole request in memory.
-    this.#length += request.head.rawHeaders.reduce((total, { length }) => total + length, target.length);
+    this.#length += target.length + totalLength(request.head.rawHeaders);
   };
 
   addSlice(
@@ -203,22 +194,10 @@ export class RequestLogReplay {
   count(row: RequestLogRow): void {
     const { context, resolver, clients, observe } = this.#edge;
     const { clock, metrics, waits } = context.deps;
-    const {
-      method,
-      host,
-      target,
-      secure,
-      hasAuthorization,
-      negotiation,
-      clientHeaders,
-      isIdentified,
-      mayBeMember,
-      head = ANY_HEAD,
-    } = row;
     const { kind, rule, status, size, isReusable, waitMs, weight, count } = row;
     let resolved: Resolved;
     try {
-      resolved = resolver.resolve(host, target, secure);
+      resolved = resolver.resolve(row.host, row.target, row.secure);
     } catch (error) {
       // The site has left the charter since.
       metrics.count('errors_total', { code: codeOf(error) });
@@ -227,22 +206,11 @@ export class RequestLogReplay {
     const now = clock.monotonic();
     if (waits && row.wait)
       openWait(waits, resolved, row.wait, now).finish(waitMs ?? row.durationMs, row.bytes, weight);
-    const request = {
-      method,
-      host,
-      target,
-      secure,
-      hasAuthorization,
-      head,
-      negotiation,
-      clientHeaders,
-      isIdentified,
-      mayBeMember,
-    };
     const stored = kind === 'hit' && weight > 0 ? this.#use(resolved, row) : undefined;
     const source = { kind, stored, isReusable };
+    const requested = { request: row, resolved };
     const report = (times: number, bytes: number) =>
-      observe(clients.ofAddress(row.address), { request, resolved }, row.at, now - row.durationMs / count, {
+      observe(clients.ofAddress(row.address), requested, row.at, now - row.durationMs / count, {
         status,
         bytes,
         size,
