@@ -1,5 +1,6 @@
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { coded, type PresageError } from '../../../protocol/core/errors.ts';
+import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { isServerError, UNAVAILABLE } from '../../../protocol/core/origin-statuses.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
@@ -241,9 +242,7 @@ export class OriginHealth {
   }
 
   #stateOf(origin: string): State {
-    const known = this.#origins.get(origin);
-    if (known) return known;
-    const state: State = {
+    return getOrCreate(this.#origins, origin, () => ({
       responses: 0,
       goodResponses: 0,
       failures: 0,
@@ -255,8 +254,6 @@ export class OriginHealth {
       streak: undefined,
       budget: new TokenBucket(OUTAGES, 0),
       onHang: new Set(),
-    };
-    this.#origins.set(origin, state);
-    return state;
+    }));
   }
 }

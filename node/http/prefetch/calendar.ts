@@ -1,3 +1,5 @@
+import { addCount } from '../../../protocol/core/maps.ts';
+
 /** A second is crowded if it has this many more tasks than `factor` times those of another. Chance alone seldom does that. */
 const CROWDED = { more: 10, factor: 1.25 };
 
@@ -11,14 +13,12 @@ export class Calendar {
   book(wanted: number, other: number): number {
     const isCrowded = this.#tasksAt(wanted) >= CROWDED.more + CROWDED.factor * this.#tasksAt(other);
     const at = isCrowded ? other : wanted;
-    this.#tasks.set(secondOf(at), this.#tasksAt(at) + 1);
+    addCount(this.#tasks, secondOf(at), 1);
     return at;
   }
 
   release(at: number): void {
-    const left = this.#tasksAt(at) - 1;
-    if (left > 0) this.#tasks.set(secondOf(at), left);
-    else this.#tasks.delete(secondOf(at));
+    addCount(this.#tasks, secondOf(at), -1);
   }
 
   #tasksAt(at: number): number {

@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { membersOf } from './fields.ts';
 
 /** Headers in which proxies state the URL that the client requested. An origin would take them for Presage's word. */
@@ -148,9 +149,7 @@ export function harmlessHeaders(ofPop: readonly string[]): Harmless {
   const patterns = new WeakMap<readonly string[], RegExp>();
   return (ofRule) => {
     if (!ofRule) return usual;
-    const pattern = patterns.get(ofRule) ?? patternWith([...ofPop, ...ofRule]);
-    patterns.set(ofRule, pattern);
-    return pattern;
+    return getOrCreate(patterns, ofRule, () => patternWith([...ofPop, ...ofRule]));
   };
 }
 

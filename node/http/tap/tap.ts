@@ -7,6 +7,7 @@ import { OMITTED, shownUrl } from '../../../protocol/admin/monitoring/shown-url.
 import type { TailOrder } from '../../../protocol/admin/monitoring/tails.ts';
 import { isMiss } from '../../../protocol/admin/monitoring/top-urls.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { Sampler } from '../../../protocol/demand/sampler.ts';
@@ -99,14 +100,8 @@ export class RequestTap {
   }
 
   #allowanceOf(id: string, now: number): TokenBucket {
-    const known = this.#allowances.get(id);
-    if (known) return known;
-    const allowance = new TokenBucket(
-      { perSecond: this.#share * TAIL_PER_SECOND, burst: TAIL_PER_SECOND },
-      now,
-    );
-    this.#allowances.set(id, allowance);
-    return allowance;
+    const rate = { perSecond: this.#share * TAIL_PER_SECOND, burst: TAIL_PER_SECOND };
+    return getOrCreate(this.#allowances, id, () => new TokenBucket(rate, now));
   }
 
   #describe(

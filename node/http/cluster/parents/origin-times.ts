@@ -2,6 +2,7 @@ import { PeerSync } from '../../../../actors/kernel/peer-sync.ts';
 import { type Steps, wait } from '../../../../actors/kernel/steps.ts';
 import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
 import type { PopId, SiteId } from '../../../../protocol/core/ids.ts';
+import { getOrCreate } from '../../../../protocol/core/maps.ts';
 import type { Peers } from '../../../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../../../protocol/core/ports/streams.ts';
 import type { World } from '../../../../protocol/core/ports/world.ts';
@@ -109,7 +110,7 @@ export class OriginTimes {
     const time: OriginTime = [site, ownMs, placeMs];
     this.#record(peers.self, time);
     for (const pop of this.#sync.peers().filter((pop) => audience.allows(site, pop))) {
-      this.#unsent.set(pop, (this.#unsent.get(pop) ?? new Map()).set(site, time));
+      getOrCreate(this.#unsent, pop, () => new Map()).set(site, time);
       void this.#sync.with(pop);
     }
   }
@@ -164,9 +165,7 @@ export class OriginTimes {
   }
 
   #timesOf(site: SiteId): SiteTimes {
-    const times = this.#sites.get(site) ?? { told: new Map() };
-    if (!this.#sites.has(site)) this.#sites.set(site, times);
-    return times;
+    return getOrCreate(this.#sites, site, () => ({ told: new Map() }));
   }
 }
 
