@@ -1,6 +1,6 @@
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
-import { type Key16, key16Of } from '../../../protocol/core/ids.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
 import { isFailure } from '../../../protocol/core/origin-statuses.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
@@ -155,7 +155,7 @@ function byDigest(request: FillRequest, head: Fields): SharedRequest | undefined
   if (!digest || firstOf(head, 'content-type')?.includes('distribution.manifest.v1')) return undefined;
   const { site, effectiveRules } = request.resolved;
   const key = withDigest(request.resolved.key, digest);
-  const resolved = resolvedKey(site, { key, key16: key16Of(key, site.secret) });
+  const resolved = resolvedKey(site, { key });
   const { settings } = resolved.effectiveRules;
   const isAlike =
     String(originsOf(site, settings)) === String(originsOf(site, effectiveRules.settings)) &&

@@ -1,4 +1,5 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { key16Of } from '../../../protocol/core/ids.ts';
 import { memoized } from '../../../protocol/core/memoized.ts';
 import { isAddress } from '../../../protocol/core/networks.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
@@ -146,8 +147,11 @@ export const detached = <Request extends UpstreamRequest>(
   requester: { network },
 });
 
+/** A canonical key, with its hash if the caller has that already. */
+type KeyName = Pick<Replica, 'key'> & Partial<Pick<Replica, 'key16'>>;
+
 /** Returns the URL of a canonical key. */
-export function resolvedKey(site: Site, { key, key16 }: Pick<Replica, 'key' | 'key16'>): Resolved {
+export function resolvedKey(site: Site, { key, key16 = key16Of(key, site.secret) }: KeyName): Resolved {
   const slash = key.indexOf('/');
   const host = key.slice(0, slash);
   const path = key.slice(slash);
@@ -246,7 +250,7 @@ export interface Occasion {
 export function backgroundRequest(
   options: LoopNames,
   site: Site,
-  name: Pick<Replica, 'key' | 'key16'>,
+  name: KeyName,
   selecting: Fields,
   { isAwaited = false, isNamed = false }: Occasion = {},
 ): SharedRequest {

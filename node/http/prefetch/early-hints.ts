@@ -1,5 +1,5 @@
 import { codeOf } from '../../../protocol/core/errors.ts';
-import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import { isPrivate, type Resolved } from '../admission/request.ts';
@@ -76,7 +76,7 @@ export class EarlyHints {
         // Two slashes would start the name of a host.
         const isFit = link.length <= room && !target.startsWith('//') && !isNeverCached(site, key);
         if (!isFit || links.has(key)) continue;
-        const file = resolvedKey(site, { key, key16: key16Of(key, site.secret) });
+        const file = resolvedKey(site, { key });
         if (!(await this.#loadsOnce(file))) continue;
         links.set(key, link);
         room -= link.length;

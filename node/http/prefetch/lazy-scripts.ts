@@ -1,5 +1,5 @@
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
-import { type Key16, key16Of, type SiteId } from '../../../protocol/core/ids.ts';
+import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
@@ -98,7 +98,7 @@ export class LazyScripts {
     const coding = firstOf(replica.headers, 'content-encoding');
     for (const url of await importsOf(`http://${resolved.key}`, this.#context.read(replica), coding)) {
       const key = keyOf(new URL(url), resolved);
-      const named = key && resolvedKey(site, { key, key16: key16Of(key, site.secret) });
+      const named = key && resolvedKey(site, { key });
       if (named) this.#add({ ...file, resolved: named, isNamed: true });
     }
   }

@@ -253,13 +253,7 @@ export class ListedFiles {
     const fields = new Map([...repeated, ...commonFields(isHttps)]);
     if (accept !== undefined) fields.set('accept', accept);
     if (acceptEncoding !== undefined) fields.set('accept-encoding', acceptEncoding);
-    return backgroundRequest(
-      this.#context.options,
-      site,
-      { key, key16: key16Of(key, site.secret) },
-      [...fields],
-      { isNamed: true },
-    );
+    return backgroundRequest(this.#context.options, site, { key }, [...fields], { isNamed: true });
   }
 }
 

@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
-import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import type { PublishedFile } from '../../../protocol/demand/publication.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import type { Manifests, Pulling } from '../fills/manifests.ts';
@@ -69,8 +69,7 @@ export class Images {
 
   async #filesOf(manifest: ResourceKey, pulling: Pulling): Promise<File[] | undefined> {
     const site = this.#site;
-    const name = { key: manifest, key16: key16Of(manifest, site.secret) };
-    const outgoing = backgroundRequest(this.#deps.names, site, name, this.#ofManifests);
+    const outgoing = backgroundRequest(this.#deps.names, site, { key: manifest }, this.#ofManifests);
     const found = await this.#deps.manifests.read(outgoing, pulling);
     if (!found) return undefined;
     if (!Buffer.isBuffer(found)) {

@@ -1,6 +1,6 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
-import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { isNamedInWatch, pathOf } from '../../../protocol/sites/watching.ts';
 import { span } from '../../platform/terminal.ts';
 import { backgroundRequest } from '../fills/requests.ts';
@@ -85,7 +85,7 @@ export class IndexRequests {
     const { resolved, path, headers } = backgroundRequest(
       names,
       site,
-      { key, key16: key16Of(key, site.secret) },
+      { key },
       [
         [SCHEME_FIELD, this.#scheme],
         ['accept', acceptOfIndex(pathOf(key))],

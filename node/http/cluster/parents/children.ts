@@ -1,5 +1,5 @@
 import { PresageError } from '../../../../protocol/core/errors.ts';
-import { key16Of, type PopId, type RegionId, type SiteId } from '../../../../protocol/core/ids.ts';
+import type { PopId, RegionId, SiteId } from '../../../../protocol/core/ids.ts';
 import { isAddress } from '../../../../protocol/core/networks.ts';
 import type { SendPart, Streams } from '../../../../protocol/core/ports/streams.ts';
 import { NO_TRACER, type Tracer } from '../../../../protocol/core/ports/tracer.ts';
@@ -147,7 +147,7 @@ export class Children {
       site && streamsFromParents(site) && audience.allowsSelf(site) && audience.allows(site, from);
     if (!isServed || !isCanonicalKey(key, keyingOf(site)) || isNeverCached(site, key))
       throw new PresageError('CONTENT_FORBIDDEN', 'this PoP is no parent for the URL');
-    const canonical = resolvedKey(site, { key, key16: key16Of(key, site.secret) });
+    const canonical = resolvedKey(site, { key });
     const resolved = { ...canonical, spelled: path, verbatim: path };
     const { host, effectiveRules } = resolved;
     const head = {
