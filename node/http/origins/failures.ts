@@ -12,6 +12,8 @@ const CAUSES: Readonly<Record<string, readonly [code: ErrorCode, proxyStatus: st
   EHOSTUNREACH: ['ORIGIN_UNREACHABLE', 'destination_ip_unroutable'],
   ENETUNREACH: ['ORIGIN_UNREACHABLE', 'destination_ip_unroutable'],
 };
+const MALFORMED = ['ORIGIN_PROTOCOL', 'http_protocol_error'] as const;
+const UNKNOWN = ['ORIGIN_UNREACHABLE', 'destination_unavailable'] as const;
 
 const unsent = new WeakSet<PresageError>();
 
@@ -20,17 +22,8 @@ export function originError(error: unknown, aborted: boolean): PresageError {
   if (error instanceof PresageError) return error;
   if (aborted) return new PresageError('CANCELLED', undefined, {}, error);
   const raw = error as NodeJS.ErrnoException;
-  const cause = raw.code === undefined ? undefined : CAUSES[raw.code];
-  if (cause)
-    return new PresageError(cause[0], `${cause[1]}: ${raw.message}`, { proxyStatus: cause[1] }, error);
-  const parser = raw.code?.startsWith('HPE_') === true;
-  const proxyStatus = parser ? 'http_protocol_error' : 'destination_unavailable';
-  return new PresageError(
-    parser ? 'ORIGIN_PROTOCOL' : 'ORIGIN_UNREACHABLE',
-    `${proxyStatus}: ${raw.message ?? String(error)}`,
-    { proxyStatus },
-    error,
-  );
+  const [code, proxyStatus] = CAUSES[raw.code ?? ''] ?? (raw.code?.startsWith('HPE_') ? MALFORMED : UNKNOWN);
+  return new PresageError(code, `${proxyStatus}: ${raw.message ?? String(error)}`, { proxyStatus }, error);
 }
 
 /** Converts the failure to open a connection. */
