@@ -1,6 +1,7 @@
 import { connect, type TLSSocket } from 'node:tls';
 import { isErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
+import type { Endpoint } from '../../config/units.ts';
 import { decompress } from '../../platform/compression.ts';
 import { isHang } from '../../storage/disks/calls.ts';
 import type { ChunkBuffers } from './buffers.ts';
@@ -27,12 +28,6 @@ export interface TransferTimeouts {
 }
 
 const TIMEOUTS: TransferTimeouts = { silenceMs: 5_000, chunkMs: 60_000 };
-
-/** Address of a PoP's transfer port. */
-export interface TransferAddress {
-  readonly host: string;
-  readonly port: number;
-}
 
 export interface ConnectionOptions {
   /** Fingerprint of the certificate that the peer must present. */
@@ -103,7 +98,7 @@ export class PeerConnection {
   }
 
   /** Connects and compares the certificate. Throws `TRANSFER_UNREACHABLE` or `TRANSFER_IDENTITY`. */
-  static open({ host, port }: TransferAddress, options: ConnectionOptions): Promise<PeerConnection> {
+  static open({ host, port }: Endpoint, options: ConnectionOptions): Promise<PeerConnection> {
     const { fingerprint, own } = options;
     return new Promise((resolve, reject) => {
       const connection = new PeerConnection((onread) => {

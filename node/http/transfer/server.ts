@@ -10,6 +10,7 @@ import { compress, isDense, PROBE_BYTES } from '../../platform/compression.ts';
 import { keepWarm } from '../../platform/tcp-options.ts';
 import { type BlobPlace, ChunkFile } from '../../storage/blobs/chunk-file.ts';
 import type { Head } from '../http1/request-head.ts';
+import { headerOf } from '../messages/messages.ts';
 import type { ArrivingChunk } from './arriving-chunk.ts';
 import type { ChunkBuffers } from './buffers.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
@@ -249,10 +250,7 @@ function mayShrink({ file, position, length }: Extent): boolean {
 
 const nameOf = ({ remoteAddress, remotePort }: Socket): string => `${remoteAddress} ${remotePort}`;
 
-function fieldOf({ raw }: Head, name: string): string | undefined {
-  const at = raw.findIndex((text, index) => index % 2 === 0 && text.toLowerCase() === name);
-  return at < 0 ? undefined : raw[at + 1];
-}
+const fieldOf = ({ raw }: Head, name: string): string | undefined => headerOf({ rawHeaders: raw }, name);
 
 /** Throws `TRANSFER_RANGE`. */
 function rangeOf(header: string | undefined, size: number): { readonly start: number; readonly end: number } {

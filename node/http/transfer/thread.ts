@@ -5,11 +5,12 @@ import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { coded, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash, PopId } from '../../../protocol/core/ids.ts';
 import { CHUNK_BYTES, type ChunkRequest } from '../../../protocol/core/ports/blobs.ts';
+import type { Endpoint } from '../../config/units.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
 import { ChunkFile } from '../../storage/blobs/chunk-file.ts';
 import { ArrivingChunk } from './arriving-chunk.ts';
 import { ChunkBuffers } from './buffers.ts';
-import { PeerConnection, type TransferAddress } from './connection.ts';
+import { PeerConnection } from './connection.ts';
 import { type ServerOptions, TransferServer } from './server.ts';
 import { SharedFiles } from './shared-files.ts';
 
@@ -21,7 +22,7 @@ const ARRIVING_MAX = 1_024;
 export interface TransferPeer {
   readonly pop: PopId;
   readonly fingerprint: string;
-  readonly addresses: readonly TransferAddress[];
+  readonly addresses: readonly Endpoint[];
 }
 
 /** An error as plain data, because an `Error` loses its code between threads. */
@@ -54,7 +55,7 @@ export class TransferThread {
   async start(
     options: ServerOptions,
     peers: readonly TransferPeer[],
-    listen: TransferAddress | undefined,
+    listen: Endpoint | undefined,
   ): Promise<number | TransferFailure> {
     this.#options = options;
     this.#server = new TransferServer(options, {

@@ -4,15 +4,13 @@ import type { TransferRecord } from '../../../protocol/cluster/membership/peer-r
 import { coded, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash, PopId } from '../../../protocol/core/ids.ts';
 import type { ChunkRequest } from '../../../protocol/core/ports/blobs.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import type { Log } from '../../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { Transfers } from '../../../protocol/core/ports/transfers.ts';
 import { untilTick } from '../../../protocol/core/ports/waiting.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
+import type { Endpoint } from '../../config/units.ts';
 import { publishReport } from '../../platform/thread-report.ts';
 import type { BlobPlace } from '../../storage/blobs/chunk-file.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
-import type { TransferAddress } from './connection.ts';
 import type { ServerOptions } from './server.ts';
 import type { TransferPeer, TransferThread } from './thread.ts';
 import { issueToken } from './token.ts';
@@ -40,13 +38,10 @@ const CONNECTIONS_MAX = 4;
 export interface TransferOptions extends BlobPlace {
   readonly certificate: TransferCertificate;
   /** Address of the transfer port. If undefined, this PoP only fetches. */
-  readonly listen: TransferAddress | undefined;
+  readonly listen: Endpoint | undefined;
 }
 
-export interface TransferDeps {
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly metrics: Metrics;
+export interface TransferDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
   /** Measured round trip to a peer, ms. */
   readonly roundTripMs: (pop: PopId) => number | undefined;
   /** Replaces `startTransferThread`, so that tests can terminate the thread. */
@@ -63,7 +58,7 @@ export class HttpsTransfers implements Transfers {
   readonly #deps: TransferDeps;
   readonly #peers = new Map<PopId, TransferPeer>();
   readonly #problems = new Map<PopId, ErrorCode>();
-  #listen: TransferAddress | undefined;
+  #listen: Endpoint | undefined;
   /** Undefined while a dead thread awaits its replacement. */
   #thread: Thread<TransferThread> | undefined;
   #closed = false;
@@ -84,7 +79,7 @@ export class HttpsTransfers implements Transfers {
   }
 
   /** Address of the transfer port, with the port number that was actually bound. */
-  get address(): TransferAddress | undefined {
+  get address(): Endpoint | undefined {
     return this.#listen;
   }
 
@@ -197,7 +192,7 @@ export class HttpsTransfers implements Transfers {
 }
 
 /** Host and port of a multiaddr such as `/ip4/192.0.2.1/tcp/7401`. */
-function addressOf(multiaddr: string): TransferAddress {
+function addressOf(multiaddr: string): Endpoint {
   const [, , host = '', , port] = multiaddr.split('/');
   return { host, port: Number(port) };
 }
