@@ -125,11 +125,11 @@ export function parsed<S extends v.GenericSchema>({ url, body }: AcmeResponse, s
   const result = v.safeParse(v.pipe(v.string(), v.parseJson(), schema), body, { abortEarly: true });
   if (result.success) return result.output;
   const part = v.getDotPath(result.issues[0]) ?? 'body';
-  throw new PresageError(
-    'ACME_UNREACHABLE',
-    `the response of ${url} is not ACME, because its ${part} is invalid`,
-  );
+  throw notAcme(url, `its ${part} is invalid`);
 }
+
+const notAcme = (url: string, reason: string): PresageError =>
+  new PresageError('ACME_UNREACHABLE', `the response of ${url} is not ACME, because ${reason}`);
 
 /** Returns the delay that `Retry-After` states, as seconds or as a date. */
 export function retryAfterMs({ headers: { 'retry-after': value = '' } }: AcmeResponse): number | undefined {
@@ -215,8 +215,5 @@ async function send(method: string, url: string, closing: AbortSignal, body?: st
 
 export function locationOf({ url, headers: { location } }: AcmeResponse): string {
   if (v.is(httpsUrl, location) && Buffer.byteLength(location) <= ORDER_URL_MAX) return location;
-  throw new PresageError(
-    'ACME_UNREACHABLE',
-    `the response of ${url} is not ACME, because it has no Location`,
-  );
+  throw notAcme(url, 'it has no Location');
 }
