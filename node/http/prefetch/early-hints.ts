@@ -1,4 +1,3 @@
-import { codeOf } from '../../../protocol/core/errors.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import type { Exchange } from '../admission/exchange.ts';
@@ -48,7 +47,7 @@ export class EarlyHints {
 
   /** Call it only if `takesHints`. Resolves when the hints are sent, or at the next turn of the event loop. Never rejects. */
   async send(exchange: Exchange & ClientChannel): Promise<void> {
-    const { metrics, yieldTurn } = this.#context.deps;
+    const { yieldTurn } = this.#context.deps;
     const sent = this.#linksFor(exchange)
       .then(
         (links) =>
@@ -59,7 +58,7 @@ export class EarlyHints {
             links.map((link) => ['link', link]),
           ),
       )
-      .catch((error) => metrics.count('errors_total', { code: codeOf(error) }));
+      .catch(this.#context.failed);
     await Promise.race([sent, yieldTurn?.() ?? sent]);
   }
 
