@@ -27,14 +27,6 @@ export interface ResponderDeps extends ComposerDeps {
   readonly now: () => number;
 }
 
-/** Indices into `Responder.tally`. */
-export const TALLY = {
-  malformed: 0,
-  limited: 1,
-  truncated: 2,
-} as const;
-const TALLY_SIZE = 3;
-
 /**
  * Limit on new signatures for clients whose address may be spoofed. A signature takes about 70 µs, so a flood of new
  * names uses a seventh of a core. Beyond the limit, real clients retry over TCP or with a cookie.
@@ -46,8 +38,8 @@ const SIGNATURES_PER_SECOND = 2_000;
  * question is echoed byte for byte, because resolvers randomize its case to detect spoofing.
  */
 export class Responder {
-  /** Counts of the events in `TALLY`. The server reads and resets them. */
-  readonly tally = new Float64Array(TALLY_SIZE);
+  /** Counts of events. The server reads and resets them. */
+  readonly tally = { malformed: 0, limited: 0, truncated: 0 };
   readonly #options: ResponderOptions;
   readonly #deps: ResponderDeps;
   readonly #query = new Query();
@@ -79,10 +71,10 @@ export class Responder {
     const query = this.#query;
     const parsed = query.parse(bytes);
     if (parsed === DROP) {
-      this.#count(TALLY.malformed);
+      this.tally.malformed += 1;
       return undefined;
     }
-    if (parsed === RCODE.FORMERR) this.#count(TALLY.malformed);
+    if (parsed === RCODE.FORMERR) this.tally.malformed += 1;
     const nowMs = this.#deps.now();
     const limit = transport === 'tcp' ? 0xffff : Math.min(query.udpSize, MAX_UDP_BYTES);
     const response = this.#response;
@@ -107,7 +99,7 @@ export class Responder {
     if (!trusted && this.#deps.rateLimit) {
       const verdict = this.#deps.rateLimit.check(client, response.rcode !== RCODE.NOERROR, nowMs);
       if (verdict !== 'send') {
-        this.#count(TALLY.limited);
+        this.tally.limited += 1;
         if (verdict === 'drop') return undefined;
         response.truncated = true;
         sign = false;
@@ -123,15 +115,11 @@ export class Responder {
       this.#budget.spend(nowMs, Math.min(this.#composer.signatures, left + SIGNATURES_PER_SECOND));
     }
     if (response.truncated) {
-      this.#count(TALLY.truncated);
+      this.tally.truncated += 1;
       response.empty();
     }
     if (query.edns) this.#writeOpt(client, nowMs, parsed === RCODE.NOERROR, transport);
     return response.finish(query);
-  }
-
-  #count(index: number): void {
-    this.tally[index]! += 1;
   }
 
   #optBytes(transport: Transport): number {

@@ -12,7 +12,7 @@ import { ZoneTextRecords } from '../zones/text-records.ts';
 import { type ZoneConfig, Zones } from '../zones/zone.ts';
 import { Cookies } from './cookie.ts';
 import { RateLimit, type RateLimitOptions } from './rate-limit.ts';
-import { type Respond, Responder, TALLY, type Transport } from './responder.ts';
+import { type Respond, Responder, type Transport } from './responder.ts';
 import { listenTcp, type TcpOptions } from './tcp.ts';
 import { type KeptPair, type Listening, listenUdp, type UdpBinding } from './udp.ts';
 
@@ -183,7 +183,7 @@ async function listenBoth(
 /** Adds the counts to the metrics and resets them. */
 function flushMetrics(
   metrics: Metrics,
-  tally: Float64Array,
+  tally: Responder['tally'],
   queries: Record<Transport, number>,
   responses: RequestCounts,
 ): void {
@@ -198,12 +198,12 @@ function flushMetrics(
     if (queries[transport]) metrics.count('dns_queries_total', { transport }, queries[transport]);
     queries[transport] = 0;
   }
-  const malformed = tally[TALLY.malformed];
+  const { malformed, limited, truncated } = tally;
   if (malformed) metrics.count('errors_total', { code: 'DNS_MALFORMED' }, malformed);
-  if (tally[TALLY.limited]) {
-    metrics.count('dns_limited_total', {}, tally[TALLY.limited]);
-    metrics.count('limit_rejected_total', { limit: 'dns.responses' }, tally[TALLY.limited]);
+  if (limited) {
+    metrics.count('dns_limited_total', {}, limited);
+    metrics.count('limit_rejected_total', { limit: 'dns.responses' }, limited);
   }
-  if (tally[TALLY.truncated]) metrics.count('dns_truncated_total', {}, tally[TALLY.truncated]);
-  tally.fill(0);
+  if (truncated) metrics.count('dns_truncated_total', {}, truncated);
+  tally.malformed = tally.limited = tally.truncated = 0;
 }

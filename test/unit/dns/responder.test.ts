@@ -1,5 +1,4 @@
 import { describe, expect, it } from 'vitest';
-import { TALLY } from '../../../node/dns/server/responder.ts';
 import { labelOfKey16 } from '../../../protocol/sites/label.ts';
 import {
   createWorld,
@@ -397,12 +396,12 @@ describe('Responder: malformed packets', () => {
   };
 
   it('drops and counts responses and incomplete headers', () => {
-    const before = world.responder.tally[TALLY.malformed]!;
+    const before = world.responder.tally.malformed;
     for (let length = 0; length < 12; length += 1) expect(rcode(good.subarray(0, length))).toBeUndefined();
     const answer = Buffer.from(good);
     answer[2]! |= 0x80;
     expect(rcode(answer)).toBeUndefined();
-    expect(world.responder.tally[TALLY.malformed]! - before).toBe(13);
+    expect(world.responder.tally.malformed - before).toBe(13);
   });
 
   it('returns FORMERR for missing or trailing bytes', () => {
