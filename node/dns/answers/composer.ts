@@ -1,6 +1,7 @@
 import type { Located } from '../../../protocol/cluster/charter/geography.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { SiteId } from '../../../protocol/core/ids.ts';
+import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { isPrivateAddress } from '../../../protocol/core/networks.ts';
 import { ANSWER_TTL_SECONDS } from '../../../protocol/routing/drains.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
@@ -314,16 +315,13 @@ export class Composer {
   }
 
   #addressSet(type: number, addresses: readonly string[]): RecordSet {
-    const content = addresses.join(' ');
-    const known = this.#addressSets.get(content);
-    if (known) return known;
-    const rdata = addresses.slice(0, MAX_ADDRESSES).flatMap((text) => {
-      const bytes = addressBytes(text);
-      return bytes?.length === (type === TYPE.A ? 4 : 16) ? [bytes] : [];
+    return getOrCreate(this.#addressSets, addresses.join(' '), () => {
+      const rdata = addresses.slice(0, MAX_ADDRESSES).flatMap((text) => {
+        const bytes = addressBytes(text);
+        return bytes?.length === (type === TYPE.A ? 4 : 16) ? [bytes] : [];
+      });
+      return recordSet(type, ANSWER_TTL_SECONDS, rdata);
     });
-    const made = recordSet(type, ANSWER_TTL_SECONDS, rdata);
-    this.#addressSets.set(content, made);
-    return made;
   }
 
   /**

@@ -26,7 +26,7 @@ import {
 } from './fields.ts';
 import { LOCATION } from './location.ts';
 import { nameKey } from './name.ts';
-import { decoded, integer, refuse, Tokens } from './presentation.ts';
+import { characterString, decoded, integer, refuse, Tokens } from './presentation.ts';
 import { SERVICE_PARAMETERS } from './service-parameters.ts';
 
 const STRINGS = [STRING, repeated(STRING)];
@@ -166,9 +166,7 @@ export function canonicalRdata(type: number, rdata: Uint8Array): Buffer {
 export function textRdata(text: string): Uint8Array {
   const bytes = Buffer.from(text, 'utf8');
   const pieces: Buffer[] = [];
-  for (let at = 0; at === 0 || at < bytes.length; at += 255) {
-    const piece = bytes.subarray(at, at + 255);
-    pieces.push(Buffer.from([piece.length]), piece);
-  }
+  for (let at = 0; at === 0 || at < bytes.length; at += 255)
+    pieces.push(characterString(bytes.subarray(at, at + 255)));
   return Buffer.concat(pieces);
 }

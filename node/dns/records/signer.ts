@@ -1,7 +1,9 @@
 import { LRUCache } from 'lru-cache';
+import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { typeBitmap } from './fields.ts';
 import { ALGORITHM, type ZoneKey } from './key.ts';
 import { MAX_NAME, type NameKey, parentAt } from './name.ts';
+import { bigEndian } from './presentation.ts';
 import { canonicalRdata, TYPE } from './rdata.ts';
 import { type RecordSet, recordSet } from './record-set.ts';
 
@@ -85,28 +87,17 @@ export class ZoneSigner {
   /** The NSEC record at a name that has records of these types and no others. */
   nsec(owner: NameKey, types: readonly number[]): RecordSet {
     const cacheKey = `${types.join(' ')} ${owner}`;
-    const known = this.#denials.get(cacheKey);
-    if (known) return known;
-    const made = recordSet(TYPE.NSEC, this.#negativeTtl, [nsecRdata(owner, types)]);
-    this.#denials.set(cacheKey, made);
-    return made;
+    return getOrCreate(this.#denials, cacheKey, () =>
+      recordSet(TYPE.NSEC, this.#negativeTtl, [nsecRdata(owner, types)]),
+    );
   }
 }
 
 /** Encodes a set for signing: uncompressed records in canonical form and order (RFC 4034 §6.3). */
 function canonicalRecords(set: RecordSet, owner: NameKey): Uint8Array {
-  const head = Buffer.concat([Buffer.from(owner, 'latin1'), Buffer.alloc(10)]);
-  head.writeUInt16BE(set.type, head.length - 10);
-  head.writeUInt16BE(1, head.length - 8);
-  head.writeUInt32BE(set.ttl, head.length - 6);
+  const head = [Buffer.from(owner, 'latin1'), bigEndian(set.type, 2), bigEndian(1, 2), bigEndian(set.ttl, 4)];
   const sorted = set.rdata.map((data) => canonicalRdata(set.type, data)).sort(Buffer.compare);
-  return Buffer.concat(
-    sorted.flatMap((data) => {
-      const own = Buffer.from(head);
-      own.writeUInt16BE(data.length, own.length - 2);
-      return [own, data];
-    }),
-  );
+  return Buffer.concat(sorted.flatMap((data) => [...head, bigEndian(data.length, 2), data]));
 }
 
 /** Counts the labels of a name, except the root and a wildcard's asterisk (RFC 4034 §3.1.3). */

@@ -1,6 +1,7 @@
 import { readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import { attempt } from '../../../protocol/core/attempt.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { type Problem, problem } from '../../../protocol/core/problems.ts';
 import type { Config } from '../../config/config.ts';
@@ -131,12 +132,7 @@ async function readRecords(
 
 /** Whether a name is valid, and leaves room for the names in the default SOA record. */
 function isZoneName(name: string): boolean {
-  try {
-    nameBytes('hostmaster', nameBytes(name));
-    return true;
-  } catch {
-    return false;
-  }
+  return attempt(() => nameBytes('hostmaster', nameBytes(name))) !== undefined;
 }
 
 const absolute = (name: string) => (name.endsWith('.') ? name : `${name}.`).toLowerCase();
