@@ -1,4 +1,5 @@
 import * as v from 'valibot';
+import type { TrustAnchor } from '../../protocol/cluster/joining/invitation.ts';
 import { inspectCertificate } from '../../protocol/cluster/membership/certificate.ts';
 import {
   certificateIn,
@@ -9,7 +10,6 @@ import type { PopId } from '../../protocol/core/ids.ts';
 import type { Database, Table } from '../../protocol/core/ports/database.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import { popId } from '../../protocol/core/wire/schemas.ts';
-import type { Membership } from '../cluster/files.ts';
 import { recordTable } from './record-table.ts';
 
 const PEER_RECORDS = recordTable('pops', v.instance(Uint8Array));
@@ -66,10 +66,7 @@ export class KnownPeers {
   }
 
   /** Returns all peers that ever had this name, including revoked and expired ones. */
-  async named(
-    name: string,
-    { operatorKey, genesis }: Pick<Membership, 'operatorKey' | 'genesis'>,
-  ): Promise<PopId[]> {
+  async named(name: string, { operatorKey, genesis }: TrustAnchor): Promise<PopId[]> {
     const pops: PopId[] = [];
     for await (const [key, card] of this.#table.entries()) {
       if (!isPeer(key) || !Buffer.from(card).includes(name)) continue;
@@ -84,7 +81,7 @@ export class KnownPeers {
   }
 
   /** Returns what is stored now, including the records of revoked and expired peers. Skips unreadable records. */
-  async read({ operatorKey, genesis }: Pick<Membership, 'operatorKey' | 'genesis'>) {
+  async read({ operatorKey, genesis }: TrustAnchor) {
     const records: PeerRecord[] = [];
     for await (const [key, card] of this.#table.entries()) {
       if (!isPeer(key)) continue;

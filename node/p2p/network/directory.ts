@@ -1,4 +1,5 @@
 import { hash, type KeyObject } from 'node:crypto';
+import type { TrustAnchor } from '../../../protocol/cluster/joining/invitation.ts';
 import {
   type Certificate,
   CLOCK_TOLERANCE_MS,
@@ -7,7 +8,6 @@ import {
   verifyCertificate,
 } from '../../../protocol/cluster/membership/certificate.ts';
 import type { Founder } from '../../../protocol/cluster/membership/founders.ts';
-import type { Genesis } from '../../../protocol/cluster/membership/genesis.ts';
 import {
   PEER_RECORD_BYTES,
   type PeerRecord,
@@ -72,12 +72,11 @@ interface Entry {
 
 type OwnFields = Pick<PeerRecord, 'addresses' | 'transfer' | 'version'>;
 
-export interface DirectoryOptions {
+export interface DirectoryOptions extends TrustAnchor {
   readonly self: PopId;
+  /** The PoP's Ed25519 private key. */
   readonly privateKey: KeyObject;
   readonly certificate: Uint8Array;
-  readonly operatorKey: Uint8Array;
-  readonly genesis: Genesis;
 }
 export interface DirectoryDeps {
   readonly now: () => number;

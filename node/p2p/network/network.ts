@@ -1,9 +1,7 @@
-import type { KeyObject } from 'node:crypto';
 import { isIP } from 'node:net';
 import type { OperatorHandler } from '../../../protocol/admin/operator/handler.ts';
 import { JoinRelay } from '../../../protocol/cluster/joining/relay.ts';
 import type { Certificate } from '../../../protocol/cluster/membership/certificate.ts';
-import type { Genesis } from '../../../protocol/cluster/membership/genesis.ts';
 import type { MemberList } from '../../../protocol/cluster/membership/members.ts';
 import { isPeerAddress } from '../../../protocol/cluster/membership/peer-record.ts';
 import { popIdOf } from '../../../protocol/cluster/membership/pop-key.ts';
@@ -16,6 +14,7 @@ import type { Streams } from '../../../protocol/core/ports/streams.ts';
 import type { Endpoint } from '../../config/units.ts';
 import { VERSION } from '../../platform/version.ts';
 import type { Machine } from './clones.ts';
+import type { DirectoryOptions } from './directory.ts';
 import { createGossip } from './gossip.ts';
 import { serveJoinCalls } from './join-calls.ts';
 import { Mesh, type MeshDeps } from './mesh.ts';
@@ -25,13 +24,7 @@ import { serveOperator } from './operator-calls.ts';
 /** Suffix that marks an announced address as that of the transfer port. */
 const HTTPS = '/https';
 
-export interface NetworkOptions {
-  /** The PoP's Ed25519 private key. */
-  readonly privateKey: KeyObject;
-  readonly certificate: Uint8Array;
-  /** The operator's public key, 32 raw bytes. */
-  readonly operatorKey: Uint8Array;
-  readonly genesis: Genesis;
+export interface NetworkOptions extends Omit<DirectoryOptions, 'self'> {
   /** Multiaddrs to listen on, for example `/ip4/0.0.0.0/tcp/4101`. */
   readonly listen: readonly string[];
   /** Multiaddrs to announce instead of `listen`. Those that end in `/https` are for the transfer port. */

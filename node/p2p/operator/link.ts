@@ -8,7 +8,7 @@ import {
 } from '../../../protocol/admin/operator/calls.ts';
 import { OUTCOME, signOrder } from '../../../protocol/admin/operator/orders.ts';
 import { openReceipt, RECEIPTS, WITH_RECEIPT } from '../../../protocol/admin/operator/receipts.ts';
-import type { Genesis } from '../../../protocol/cluster/membership/genesis.ts';
+import type { TrustAnchor } from '../../../protocol/cluster/joining/invitation.ts';
 import type { MemberList } from '../../../protocol/cluster/membership/members.ts';
 import type { RevocationSet } from '../../../protocol/cluster/membership/revocation-set.ts';
 import { coded, codeOf, PresageError } from '../../../protocol/core/errors.ts';
@@ -21,10 +21,8 @@ import { type Findings, type FoundPop, Search } from './survey.ts';
 const SURVEY_MS = 10_000;
 
 /** The operator's key, or a charter key with its signed delegation. */
-export interface Credentials {
+export interface Credentials extends TrustAnchor {
   readonly key: KeyObject;
-  readonly operatorKey: Uint8Array;
-  readonly genesis: Genesis;
   readonly delegation?: Uint8Array | undefined;
 }
 

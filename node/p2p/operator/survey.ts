@@ -1,7 +1,7 @@
 import { revocationsIn, type Survey, type SurveyedPop } from '../../../protocol/admin/operator/calls.ts';
 import { RECEIPTS } from '../../../protocol/admin/operator/receipts.ts';
+import type { TrustAnchor } from '../../../protocol/cluster/joining/invitation.ts';
 import { type Certificate, inspectCertificate } from '../../../protocol/cluster/membership/certificate.ts';
-import type { Genesis } from '../../../protocol/cluster/membership/genesis.ts';
 import {
   isLater,
   type MemberList,
@@ -50,11 +50,6 @@ export interface Findings {
 /** Surveys the PoP at `address`, or of `target` through it. `from` is the peer at that address. */
 export type Surveyor = (address: string, target?: PopId) => Promise<{ reply: Survey; from: PopId }>;
 
-interface Trust {
-  readonly operatorKey: Uint8Array;
-  readonly genesis: Genesis;
-}
-
 /**
  * Finds all PoPs of a cluster and a route to each, starting from some addresses. The first PoP to reply may be revoked,
  * or know nobody else. So every address is heard, and a PoP that anybody names counts until a signed list removes it.
@@ -67,7 +62,7 @@ export class Search {
   readonly #clock: Clock;
   /** The given addresses that have neither replied nor failed. */
   readonly #silent = new Set<string>();
-  readonly #trust: Trust;
+  readonly #trust: TrustAnchor;
   readonly #survey: Surveyor;
   readonly #listed = new Map<PopId, SurveyedPop & { readonly certificate: Certificate }>();
   readonly #routes = new Map<PopId, OperatorRoute[]>();
@@ -83,7 +78,7 @@ export class Search {
   readonly #cancelDetours: (() => void)[] = [];
   #isOver = false;
 
-  constructor(trust: Trust, clock: Clock, survey: Surveyor) {
+  constructor(trust: TrustAnchor, clock: Clock, survey: Surveyor) {
     this.#trust = trust;
     this.#clock = clock;
     this.revocations = new RevocationSet(trust);

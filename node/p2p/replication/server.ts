@@ -8,11 +8,11 @@ import {
   type SiteId,
 } from '../../../protocol/core/ids.ts';
 import { type Blobs, CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
-import type { Clock, DemandClock } from '../../../protocol/core/ports/clock.ts';
 import type { Streams } from '../../../protocol/core/ports/streams.ts';
-import { NO_TRACER, type SpanOptions, type Tracer } from '../../../protocol/core/ports/tracer.ts';
+import { NO_TRACER, type SpanOptions } from '../../../protocol/core/ports/tracer.ts';
 import type { Transfers } from '../../../protocol/core/ports/transfers.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { newestReplica, type Replica, type ReplicaIndex } from '../../../protocol/core/replica.ts';
 import { fileKeyOf, type Slice, sliceOf } from '../../../protocol/core/slices.ts';
 import {
@@ -41,14 +41,11 @@ const FIRST_READS = 8;
 /** Interval at which a stopping PoP checks whether its transfers have ended, real ms. */
 const CLOSING_MS = 100;
 
-export interface ReplicaServerDeps {
+export interface ReplicaServerDeps extends Pick<World, 'clock' | 'demand' | 'tracer'> {
   readonly index: ReplicaIndex;
   readonly blobs: Blobs;
   readonly streams: Streams;
   readonly transfers: Transfers;
-  readonly clock: Clock;
-  readonly demand: DemandClock;
-  readonly tracer?: Tracer | undefined;
   readonly self: PopId;
   readonly signer: ReplicaSigner;
   readonly sites: Sites;
