@@ -1,6 +1,7 @@
 import type { Connection, Libp2p, Stream } from '@libp2p/interface';
-import { PresageError } from '../../../protocol/core/errors.ts';
+import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
+import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type {
   ByteStreams,
   CallHandler,
@@ -20,7 +21,7 @@ export interface RequestStreamsDeps extends Pick<World, 'clock' | 'metrics'> {
   /** Returns the connections on which admission is complete, oldest first. */
   readonly connectionsTo: (peer: PopId) => readonly Connection[];
   /** Tries to reach a known peer that is not connected. */
-  readonly reach: (peer: PopId, deadlineMs: number) => Promise<void>;
+  readonly reach: (peer: PopId) => Promise<void>;
   /** Resolves when the profile of the peer on a connection is known. Throws if the connection closes first. */
   readonly introduced: (connection: Connection) => Promise<void> | undefined;
   /** Whether the profile of a peer lists a protocol id. */
@@ -68,7 +69,7 @@ export class RequestStreams implements ByteStreams, Negotiation {
       if (request.length > protocol.request.maxBytes) {
         throw new PresageError('WIRE_TOO_LARGE', `${protocol.id}: a request of ${request.length} bytes`);
       }
-      const connection = await this.#connect(peer, options.deadlineMs);
+      const connection = await this.#connect(peer);
       if (!this.speaks(peer, protocol.id))
         throw new PresageError('PEER_INCOMPATIBLE', `the peer does not speak ${protocol.id}`);
       const deadlineMs = options.deadlineMs - (clock.monotonic() - began);
@@ -82,7 +83,7 @@ export class RequestStreams implements ByteStreams, Negotiation {
       metrics.observe('peer_call_seconds', (clock.monotonic() - began) / 1000, { protocol: protocol.name });
       return reply;
     } catch (error) {
-      this.#count(protocol, 'called', error instanceof PresageError ? error.code : 'INTERNAL');
+      this.#count(protocol, 'called', codeOf(error));
       throw error;
     }
   }
@@ -115,7 +116,7 @@ export class RequestStreams implements ByteStreams, Negotiation {
 
   async connect(peer: PopId, deadlineMs: number): Promise<number> {
     const began = this.#deps.clock.monotonic();
-    await this.#connect(peer, deadlineMs);
+    await this.#connect(peer);
     return deadlineMs - (this.#deps.clock.monotonic() - began);
   }
 
@@ -151,18 +152,17 @@ export class RequestStreams implements ByteStreams, Negotiation {
     return this.#deps.connectionsTo(peer).find(({ status }) => status === 'open');
   }
 
-  async #connect(peer: PopId, deadlineMs: number): Promise<Connection> {
+  async #connect(peer: PopId): Promise<Connection> {
     const present = this.#connectionTo(peer);
     if (present) return present;
-    await this.#deps.reach(peer, deadlineMs);
+    await this.#deps.reach(peer);
     const made = this.#connectionTo(peer);
     if (!made) throw new PresageError('PEER_UNKNOWN');
     return made;
   }
 
   #client(connection: Connection, peer: PopId, protocol: StreamProtocol): StreamClient {
-    const clients = this.#clients.get(connection.id) ?? new Map<string, StreamClient>();
-    this.#clients.set(connection.id, clients);
+    const clients = getOrCreate(this.#clients, connection.id, () => new Map());
     const present = clients.get(protocol.id);
     if (present) return present;
     const client = new StreamClient(connection, protocol, {
