@@ -115,8 +115,7 @@ export class Reform {
     const deadline = performance.now() + DECISION_MS;
     while (holders.length > 0 && !isSettled() && performance.now() < deadline) {
       await sleep(POLL_MS);
-      const asked = await Promise.allSettled(holders.map((pop) => link.call(pop, MEMBERS_CALL, list.signed)));
-      reports = asked.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
+      reports = replied(await link.callAll(MEMBERS_CALL, list.signed, holders)).map(({ reply }) => reply);
     }
     return {
       delivered: holders.map(({ name }) => name),

@@ -1,6 +1,7 @@
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16, PopId, SiteId } from '../../../protocol/core/ids.ts';
+import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Peers } from '../../../protocol/core/ports/peers.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
@@ -97,10 +98,7 @@ export class PeerWatchdog {
   }
 
   #repliesOf(peer: PopId): { count: number } {
-    const known = this.#replies.get(peer);
-    const replies = known ?? { count: 0 };
-    if (!known) this.#replies.set(peer, replies);
-    return replies;
+    return getOrCreate(this.#replies, peer, () => ({ count: 0 }));
   }
 
   /** Skips a parent whose heartbeats have ceased. */
