@@ -8,7 +8,7 @@ import { messageCodec } from '../../../protocol/core/wire/codec.ts';
 import { orUndefined, record } from '../../../protocol/core/wire/fields.ts';
 import { converted, oneOf, same } from '../../../protocol/core/wire/packing.ts';
 import { rows, text, uint } from '../../../protocol/core/wire/schemas.ts';
-import { ChunkCipher, SALT_BYTES } from '../../storage/blobs/cipher.ts';
+import { decryptWhole, encryptWhole } from '../../storage/blobs/cipher.ts';
 
 export const ORDER_URL_MAX = 2048;
 /** Maximum length of a certificate request with 100 long names, characters. */
@@ -53,14 +53,7 @@ export function holdingTable(popKey: KeyObject): TableSpec<Holding> {
   const secret = derivedSecret(popKey, 'presage/certificates/1');
   return {
     name: 'certificates',
-    encode(holding) {
-      const cipher = new ChunkCipher(secret);
-      return Buffer.concat([cipher.salt, cipher.encrypt(0, HOLDING.encode(holding))]);
-    },
-    decode(bytes) {
-      const record = Buffer.from(bytes);
-      const cipher = new ChunkCipher(secret, record.subarray(0, SALT_BYTES));
-      return HOLDING.decode(cipher.decrypt(0, record.subarray(SALT_BYTES)));
-    },
+    encode: (holding) => encryptWhole(secret, HOLDING.encode(holding)),
+    decode: (bytes) => HOLDING.decode(decryptWhole(secret, Buffer.from(bytes))),
   };
 }

@@ -54,6 +54,15 @@ export class ChunkCipher {
   }
 }
 
+/** Encrypts a short value as a file of one chunk, which follows its salt. */
+export function encryptWhole(storeKey: Uint8Array, plain: Uint8Array): Buffer {
+  const cipher = new ChunkCipher(storeKey);
+  return Buffer.concat([cipher.salt, cipher.encrypt(0, plain)]);
+}
+
+export const decryptWhole = (storeKey: Uint8Array, stored: Buffer): Buffer =>
+  new ChunkCipher(storeKey, stored.subarray(0, SALT_BYTES)).decrypt(0, stored.subarray(SALT_BYTES));
+
 function nonce(index: number): Buffer {
   const bytes = Buffer.alloc(NONCE_BYTES);
   bytes.writeUInt32BE(index, NONCE_BYTES - 4);

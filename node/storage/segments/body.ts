@@ -1,6 +1,6 @@
 import { MAX_BODY_BYTES } from '../../../protocol/core/ports/entries.ts';
 import { compress, decompress } from '../../platform/compression.ts';
-import { ChunkCipher, SALT_BYTES } from '../blobs/cipher.ts';
+import { decryptWhole, encryptWhole } from '../blobs/cipher.ts';
 import { COMPRESSED, ENCRYPTED } from './format.ts';
 
 /** Compresses bodies with zstd (RFC 8878) if they shrink, and encrypts them on request. */
@@ -17,19 +17,12 @@ export class BodyCodec {
     const bytes = compressed ?? body;
     const encoding = compressed ? COMPRESSED : 0;
     if (!isEncrypted) return { encoding, bytes };
-    const cipher = new ChunkCipher(this.#secret);
-    return { encoding: encoding | ENCRYPTED, bytes: Buffer.concat([cipher.salt, cipher.encrypt(0, bytes)]) };
+    return { encoding: encoding | ENCRYPTED, bytes: encryptWhole(this.#secret, bytes) };
   }
 
   /** Throws if the bytes were not made by `encode` with the same secret. */
   decode(encoding: number, stored: Buffer): Uint8Array {
-    const bytes =
-      encoding & ENCRYPTED
-        ? new ChunkCipher(this.#secret, stored.subarray(0, SALT_BYTES)).decrypt(
-            0,
-            stored.subarray(SALT_BYTES),
-          )
-        : stored;
+    const bytes = encoding & ENCRYPTED ? decryptWhole(this.#secret, stored) : stored;
     return encoding & COMPRESSED ? decompress(bytes, MAX_BODY_BYTES) : bytes;
   }
 }
