@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { Disk, DiskFile } from '../../protocol/core/ports/disk.ts';
 import { totalLength } from '../../protocol/core/total-length.ts';
 import { readIfCached } from '../platform/page-cache.ts';
-import { diskError, withFolder, writeExactly } from './blobs/files.ts';
+import { diskError, syncDirectory, withFolder, writeExactly } from './blobs/files.ts';
 
 /** Opens a directory, creating it if necessary. */
 export async function openDirectory(path: string): Promise<Disk> {
@@ -46,24 +46,14 @@ class Directory implements Disk {
     return inDirectory(this.#path, async () => {
       const path = join(this.#path, name);
       await rm(path, { force: true });
-      await withFolder(path, () => this.#sync());
+      await withFolder(path, () => syncDirectory(this.#path));
     });
   }
 
   async #create(path: string): Promise<FileHandle> {
     const file = await withFolder(path, () => open(path, 'w+'));
-    await this.#sync();
+    await syncDirectory(this.#path);
     return file;
-  }
-
-  /** Makes new and removed names durable. */
-  async #sync(): Promise<void> {
-    const directory = await open(this.#path);
-    try {
-      await directory.sync();
-    } finally {
-      await directory.close();
-    }
   }
 }
 

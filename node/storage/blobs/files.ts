@@ -1,4 +1,3 @@
-import { constants } from 'node:fs';
 import { type FileHandle, mkdir, open, opendir, readdir, rename, rm, stat, unlink } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { PresageError } from '../../../protocol/core/errors.ts';
@@ -144,10 +143,7 @@ export class BlobFiles {
 
   /** Makes the name of a committed file durable. */
   async sync(name: BlobName): Promise<void> {
-    for (const path of [this.#root, dirname(this.path(name))]) {
-      const directory = await open(path, constants.O_RDONLY);
-      await directory.sync().finally(() => directory.close());
-    }
+    for (const path of [this.#root, dirname(this.path(name))]) await syncDirectory(path);
   }
 
   /** Returns whether the file was there. */
@@ -221,6 +217,12 @@ export async function writeExactly(file: FileHandle, position: number, bytes: Ui
     const result = await file.write(bytes, written, bytes.length - written, position + written);
     written += result.bytesWritten;
   }
+}
+
+/** Makes new and removed names durable. */
+export async function syncDirectory(path: string): Promise<void> {
+  const directory = await open(path);
+  await directory.sync().finally(() => directory.close());
 }
 
 const ENCRYPTED_SUFFIX = '.sealed';
