@@ -349,10 +349,7 @@ class LevelDatabase implements Database, RawRows {
       await Promise.allSettled(this.#writes);
       await work();
     })();
-    this.#pause = done.then(
-      () => undefined,
-      () => undefined,
-    );
+    this.#pause = done.catch(() => undefined);
     try {
       await done;
     } finally {

@@ -175,9 +175,7 @@ export class ChunkAssembler implements BlobAssembler {
   }
 
   #wake(): void {
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const resolve of waiting) resolve();
+    for (const resolve of this.#waiting.splice(0)) resolve();
   }
 
   /** The transfer has verified a chunk, so it is not hashed again while it stays in the page cache. */
