@@ -1,4 +1,5 @@
-import { type Attributes, markupEvents } from './markup.ts';
+import { sum } from '../../../protocol/core/math/sum.ts';
+import { type Attributes, MarkupParser } from './markup.ts';
 import { absolute, LIVE_SEGMENTS, type Outline, SEGMENTS_MAX, URL_MAX } from './outline.ts';
 
 /** Maximum number of representations that are read. A live manifest keeps the last ones, of its newest period. */
@@ -74,7 +75,7 @@ function* representations(text: string, outline: Outline): Generator<void, Level
     children: 0,
     isDefault: true,
   };
-  for (const event of markupEvents(text, { xmlMode: true })) {
+  for (const event of new MarkupParser({ xmlMode: true }).steps(text)) {
     if (event.type === 'pause') yield;
     else if (event.type === 'open') {
       const { name, attributes } = event;
@@ -155,10 +156,7 @@ function* templated(level: Level, isLive: boolean, limit: number): Generator<voi
   const runs = level.timeline ? runsOf(level, level.timeline) : isLive ? [] : [wholePeriod(level)];
   const startNumber = Number(inherited(level, 'startNumber') ?? 1);
   const numbered = Number(inherited(level, 'endNumber') ?? Number.POSITIVE_INFINITY) - startNumber + 1;
-  const total = Math.min(
-    numbered,
-    runs.reduce((sum, { count }) => sum + count, 0),
-  );
+  const total = Math.min(numbered, sum(runs.map(({ count }) => count)));
   const first = isLive ? total - limit : 0;
   const segments: string[] = [];
   for (const { index, time, duration, count } of runs) {

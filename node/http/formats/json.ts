@@ -1,6 +1,5 @@
 import { JSONParser, TokenType } from '@streamparser/json';
-import { PresageError } from '../../../protocol/core/errors.ts';
-import type { IndexParser, Listed } from './listing.ts';
+import { type IndexParser, type Listed, malformed } from './listing.ts';
 
 const DEPTH_MAX = 64;
 /** Maximum number of characters between two selected values. The parser may keep all of them in memory. */
@@ -36,12 +35,12 @@ export function jsonParser(
         if (unread > VALUE_MAX) throw new Error('one of its values is too large');
         parser.write(piece);
       } catch (error) {
-        throw new PresageError('INPUT_MALFORMED', (error as Error).message);
+        throw malformed((error as Error).message);
       }
       return files.splice(0);
     },
     end() {
-      if (!parser.isEnded) throw new PresageError('INPUT_MALFORMED', 'it is incomplete');
+      if (!parser.isEnded) throw malformed('it is incomplete');
       return [];
     },
   };

@@ -58,11 +58,3 @@ export class MarkupParser {
     this.#text = '';
   }
 }
-
-/** Parses HTML or XML step by step. */
-export function* markupEvents(
-  source: string,
-  options: { readonly xmlMode: boolean },
-): Generator<MarkupEvent> {
-  yield* new MarkupParser(options).steps(source);
-}

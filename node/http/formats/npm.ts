@@ -4,7 +4,7 @@ import * as v from 'valibot';
 import { attempt } from '../../../protocol/core/attempt.ts';
 import type { NamedHash } from '../semantics/named-content.ts';
 import { jsonParser } from './json.ts';
-import { hashOf, type IndexParser, type Listed, listed, noIndex } from './listing.ts';
+import { GZIPPED, hashOf, type IndexParser, type Listed, listed, noIndex } from './listing.ts';
 import type { Outline } from './outline.ts';
 
 const NAME = /^(?:@[\w.~-]+\/)?[\w~-][\w.~-]*$/;
@@ -120,7 +120,7 @@ const tarballOf = ({ dist }: Version, url: string): Listed[] =>
   listed(dist.tarball.replace(PUBLIC_REGISTRY, './'), registryOf(url), {
     hash: hashIn(dist),
     series: 'tarball',
-    fields: [['accept-encoding', 'gzip']],
+    fields: GZIPPED,
   });
 
 function hashIn({ integrity = '', shasum }: Version['dist']): NamedHash | undefined {

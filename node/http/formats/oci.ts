@@ -1,7 +1,6 @@
 import * as v from 'valibot';
-import { PresageError } from '../../../protocol/core/errors.ts';
 import { jsonParser } from './json.ts';
-import { hashOf, type IndexParser, listed, MANIFEST_TYPES, parsedInSteps } from './listing.ts';
+import { hashOf, type IndexParser, listed, MANIFEST_TYPES, malformed, parsedInSteps } from './listing.ts';
 import type { Outline } from './outline.ts';
 
 const GZIP = ['accept-encoding', 'gzip'] as const;
@@ -48,7 +47,7 @@ export function manifestParser(url: string): IndexParser {
   return {
     write: json.write,
     end() {
-      if (!isManifest) throw new PresageError('INPUT_MALFORMED', 'it is not a manifest');
+      if (!isManifest) throw malformed('it is not a manifest');
       return json.end();
     },
   };
