@@ -138,7 +138,7 @@ export class Leases {
       const reason = `leases expire in ${Math.ceil(leftMs / 1000)} s${cause}`;
       return { state: 'not-cleared', reason: reason.slice(0, REASON_LENGTH_MAX) };
     }
-    await this.#sleep(leftMs);
+    await sleep(clock, leftMs);
     return { state: 'expired', reason: '' };
   }
 
@@ -148,7 +148,7 @@ export class Leases {
 
   /** Sends one downstream purge at a time. Purges that arrive meanwhile share the next one. */
   async #purgePending(purger: DownstreamPurger): Promise<void> {
-    const { deliveries, metrics } = this.#deps;
+    const { clock, deliveries, metrics } = this.#deps;
     this.#isPurging = true;
     while (this.#confirmed < this.#requested && !this.#isClosed) {
       const [tokens, requested] = [this.#pending, this.#requested];
@@ -166,7 +166,7 @@ export class Leases {
         metrics.count('front_recalls_total', { outcome: 'failed' });
         this.failure = coded(error, 'FRONT_UNREACHABLE').message;
         this.#pending = undefined;
-        await this.#sleep(RETRY_MS);
+        await sleep(clock, RETRY_MS);
       }
     }
     this.#isPurging = false;
@@ -180,9 +180,5 @@ export class Leases {
 
   #endOf(seconds: number): number {
     return this.#deps.clock.monotonic() + seconds * 1000 + LEASE_SLACK_MS;
-  }
-
-  #sleep(ms: number): Promise<void> {
-    return sleep(this.#deps.clock, ms);
   }
 }
