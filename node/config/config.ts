@@ -153,7 +153,7 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
     });
   }
   if (problems.length > 0) throw invalid(problems);
-  const fitted = fitTransfer(values, fitCaches(values, fitStorage(values, coverPasses(values, entries))));
+  const fitted = fitDefaults(values, entries);
   const origin = values.get('origin') as string | undefined;
   const unused = joined
     ? [...(origin && !sources.origins?.includes(origin) ? ['origin'] : []), ...Object.keys(tables)]
@@ -190,65 +190,35 @@ function joinedSettings(inputs: Inputs, dataDir: unknown): Inputs | undefined {
   return { ...inputs, file, fromFile: flatten(readToml(file).table) };
 }
 
-/** Lets an `http.originTimeout` or `http.originConnections` that the operator has set cover the passed requests too. */
-function coverPasses(values: Map<ConfigPath, unknown>, entries: readonly ConfigEntry[]): ConfigEntry[] {
-  const stated = (path: ConfigPath) =>
-    entries.find(({ key, source }) => key === path && source !== 'default');
-  const timeout = stated('http.originTimeout');
-  return entries.map((entry) => {
-    if (entry.source !== 'default') return entry;
-    if (entry.key === 'http.passTimeout' && timeout) {
-      values.set(entry.key, values.get(timeout.key));
-      return { ...entry, value: timeout.value };
-    }
-    if (entry.key !== 'http.passConnections' || !stated('http.originConnections')) return entry;
-    values.set(entry.key, 0);
-    return { ...entry, value: '0' };
-  });
-}
-
-/** Derives the default of `p2p.transfer` in `values` from `p2p.listen`. Returns the updated entries. */
-function fitTransfer(values: Map<ConfigPath, unknown>, entries: readonly ConfigEntry[]): ConfigEntry[] {
-  const { p2p } = nest(values);
-  return entries.map((entry) => {
-    if (entry.key !== 'p2p.transfer' || entry.source !== 'default' || !p2p.transfer) return entry;
-    const endpoint = defaultTransfer(p2p.transfer, p2p);
-    values.set(entry.key, endpoint);
-    return { ...entry, value: printEndpoint(endpoint) };
-  });
-}
-
 /** Whether no flag, variable or file sets a key. */
 export const isDefault = ({ entries }: Pick<Explained, 'entries'>, path: ConfigPath): boolean =>
   entries.some(({ key, source }) => key === path && source === 'default');
 
-const totalBytesOf = ({ memory }: Config): number => memory.total ?? machineBytes();
-
-/** Lets the defaults of the store in `values` follow its budget. Returns the updated entries. */
-function fitStorage(values: Map<ConfigPath, unknown>, entries: readonly ConfigEntry[]): ConfigEntry[] {
+/** Adapts the defaults in `values` to the other keys and to the memory. Returns the updated entries. */
+function fitDefaults(values: Map<ConfigPath, unknown>, entries: readonly ConfigEntry[]): ConfigEntry[] {
+  const hasDefault = (path: ConfigPath) => isDefault({ entries }, path);
+  const setDefault = (path: ConfigPath, value: unknown) => {
+    if (hasDefault(path)) values.set(path, value);
+  };
   const config = nest(values);
-  const defaults = storageDefaults(config, totalBytesOf(config));
-  return entries.map((entry) => {
-    const value = defaults[entry.key];
-    if (value === undefined || entry.source !== 'default') return entry;
-    values.set(entry.key, value);
-    return { ...entry, value: specOf(entry.key).kind.print(value) };
-  });
-}
-
-/** Shrinks the default sizes of caches in `values` to fit the memory. Returns the updated entries. */
-function fitCaches(values: Map<ConfigPath, unknown>, entries: readonly ConfigEntry[]): ConfigEntry[] {
-  const unset = entries.filter(
-    ({ key, source }) => source === 'default' && CACHE_KEYS.some((one) => one === key),
+  const { http, p2p, memory } = config;
+  const totalBytes = memory.total ?? machineBytes();
+  // A limit that the operator has set for the origin covers the passed requests too.
+  if (!hasDefault('http.originTimeout')) setDefault('http.passTimeout', http.originTimeout);
+  if (!hasDefault('http.originConnections')) setDefault('http.passConnections', 0);
+  if (p2p.transfer) setDefault('p2p.transfer', defaultTransfer(p2p.transfer, p2p));
+  // The store follows its budget, and then the caches shrink to fit the memory.
+  for (const [path, value] of Object.entries(storageDefaults(config, totalBytes)))
+    setDefault(path as ConfigPath, value);
+  const caches = CACHE_KEYS.filter(hasDefault);
+  const smallest = nest(new Map([...values, ...caches.map((key) => [key, LEAST_CACHE_BYTES] as const)]));
+  for (const key of caches)
+    setDefault(key, Math.min(Number(values.get(key)), fittedCacheBytes(key, smallest, totalBytes)));
+  return entries.map((entry) =>
+    entry.source === 'default'
+      ? { ...entry, value: specOf(entry.key).kind.print(values.get(entry.key)) }
+      : entry,
   );
-  const smallest = new Map([...values, ...unset.map(({ key }) => [key, LEAST_CACHE_BYTES] as const)]);
-  return entries.map((entry) => {
-    if (!unset.includes(entry)) return entry;
-    const bytes = fittedCacheBytes(entry.key, nest(smallest), totalBytesOf(nest(values)));
-    if (Number(values.get(entry.key)) <= bytes) return entry;
-    values.set(entry.key, bytes);
-    return { ...entry, value: printSize(bytes) };
-  });
 }
 
 interface Problem {
