@@ -68,27 +68,22 @@ const parseName = matching(NAME, 'expected 1 to 63 letters, digits, dots and hyp
 
 const parseHost = matching(/^[\w.:[\]$-]{1,253}$/, 'expected a host name such as origin.example.net');
 
-const parseUrl = (raw: unknown): string => {
+function checkedUrl(raw: unknown, protocols: RegExp, expected: string): string {
   const value = text(raw);
-  const url = URL.canParse(value) ? new URL(value) : undefined;
-  if (!url || !/^https?:$/.test(url.protocol) || url.search !== '' || url.hash !== '') {
-    throw new Error('expected a base URL such as "https://origin.example.net", without query');
-  }
-  if (url.username !== '' || url.password !== '') throw new Error('expected a URL without user and password');
-  return value.replace(/^https?:/i, url.protocol).replace(/\/+$/, '');
-};
-
-const parseWebSocket = (raw: unknown): string => {
-  const value = text(raw);
-  const url = URL.canParse(value) ? new URL(value) : undefined;
-  if (!url || !/^wss?:$/.test(url.protocol) || url.search !== '' || url.hash !== '') {
-    throw new Error(
-      'expected a URL such as "wss://jetstream2.us-east.bsky.network/subscribe", without query',
-    );
-  }
+  const url = URL.parse(value);
+  if (!url || !protocols.test(url.protocol) || url.search !== '' || url.hash !== '')
+    throw new Error(`expected ${expected}, without query`);
   if (url.username !== '' || url.password !== '') throw new Error('expected a URL without user and password');
   return value;
-};
+}
+
+const parseUrl = (raw: unknown): string =>
+  checkedUrl(raw, /^https?:$/, 'a base URL such as "https://origin.example.net"')
+    .replace(/^https?:/i, (scheme) => scheme.toLowerCase())
+    .replace(/\/+$/, '');
+
+const parseWebSocket = (raw: unknown): string =>
+  checkedUrl(raw, /^wss?:$/, 'a URL such as "wss://jetstream2.us-east.bsky.network/subscribe"');
 
 const parseCidr = (raw: unknown): string => {
   const [value = '', address = '', length = 0] = /^([\da-f.:]+)(?:\/(\d{1,3}))?$/i.exec(text(raw)) ?? [];
@@ -101,7 +96,7 @@ const parseCidr = (raw: unknown): string => {
 const listOf = (placeholder: string, item: (raw: unknown) => string): Kind<readonly string[]> => ({
   placeholder,
   list: true,
-  parse: (raw) => [raw].flat().flatMap(split).map(item),
+  parse: (raw) => itemsOf(raw).map(item),
   print: (value) => value.join(','),
 });
 
@@ -112,11 +107,7 @@ const addressesOf = <T>(
 ): Kind<readonly T[]> => ({
   placeholder: 'HOST:PORT',
   list: true,
-  parse: (raw, base) =>
-    [raw]
-      .flat()
-      .flatMap(split)
-      .flatMap((part) => parse(part, base) ?? []),
+  parse: (raw, base) => itemsOf(raw).flatMap((part) => parse(part, base) ?? []),
   print: (value) => value.map(print).join(',') || 'off',
 });
 
@@ -127,6 +118,7 @@ const split = (raw: unknown): unknown[] =>
         .map((part) => part.trim())
         .filter((part) => part !== '')
     : [raw];
+const itemsOf = (raw: unknown): unknown[] => [raw].flat().flatMap(split);
 
 const parseDomain = (raw: unknown): string =>
   matching(
@@ -170,11 +162,7 @@ export const KINDS = {
   endpoints: addressesOf<Endpoint>(parseEndpoint, printEndpoint),
   listeners: addressesOf(parseListener, printListener),
   disks: {
-    ...kind<readonly DiskSpec[]>(
-      'PATH=SIZE',
-      (raw, base) => parseDisks([raw].flat().flatMap(split), base),
-      printDisks,
-    ),
+    ...kind<readonly DiskSpec[]>('PATH=SIZE', (raw, base) => parseDisks(itemsOf(raw), base), printDisks),
     list: true,
   },
   size: kind('SIZE', parseSize, printSize),

@@ -34,12 +34,7 @@ export function parseOffset(raw: unknown): number {
 
 /** Formats a duration in the largest unit that divides it exactly. */
 export function printDuration(ms: number): string {
-  for (const [unit, factor] of [
-    ['d', 86_400_000],
-    ['h', 3_600_000],
-    ['m', 60_000],
-    ['s', 1000],
-  ] as const) {
+  for (const [unit, factor] of Object.entries(DURATION_UNITS).reverse()) {
     if (ms !== 0 && ms % factor === 0) return `${ms / factor}${unit}`;
   }
   return `${ms}ms`;
