@@ -7,11 +7,11 @@ import {
   issueDelegation,
   openDelegation,
 } from '../../protocol/cluster/membership/delegation.ts';
-import { type Cluster, encodeCluster } from '../../protocol/cluster/membership/genesis.ts';
+import { type Cluster, encodeCluster, type TrustAnchor } from '../../protocol/cluster/membership/genesis.ts';
 import { isPeerAddress } from '../../protocol/cluster/membership/peer-record.ts';
 import { popIdOf } from '../../protocol/cluster/membership/pop-key.ts';
 import { coded, PresageError } from '../../protocol/core/errors.ts';
-import { clusterIn, exists, fromPem, type OperatorTrust, readText, toPem, writePrivate } from './files.ts';
+import { clusterIn, exists, fromPem, readText, toPem, writePrivate } from './files.ts';
 
 /**
  * Files of keys that may only sign charters. `NAME.key` has all that `presage apply` needs on another machine: the private
@@ -23,7 +23,7 @@ const DIRECTORY = 'charter-keys';
 const POPS_MAX = 8;
 
 /** A private key, and the cluster for which it signs. */
-export interface ClusterKey extends OperatorTrust {
+export interface ClusterKey extends TrustAnchor {
   readonly key: KeyObject;
   readonly cluster: Cluster;
 }

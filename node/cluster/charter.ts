@@ -10,6 +10,7 @@ import {
 import type { WantedDocument } from '../../protocol/cluster/charter/messages.ts';
 import type { Standing } from '../../protocol/cluster/charter/standing.ts';
 import { type CharterTerms, NO_CHARTER } from '../../protocol/cluster/charter/terms.ts';
+import type { TrustAnchor } from '../../protocol/cluster/membership/genesis.ts';
 import type { Profile } from '../../protocol/cluster/membership/profile.ts';
 import { encodeOperation } from '../../protocol/consensus/decision/roster.ts';
 import { coded, codeOf, PresageError } from '../../protocol/core/errors.ts';
@@ -18,7 +19,7 @@ import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Database, Table, TableSpec } from '../../protocol/core/ports/database.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import type { DocumentExchange } from './document-exchange.ts';
-import { loadCharter, type OperatorTrust } from './files.ts';
+import { loadCharter } from './files.ts';
 import type { Gated } from './upgrade-gate.ts';
 
 /** Table with the charter in effect, the founders received from a peer, and the lists of members. */
@@ -40,7 +41,7 @@ export interface ActiveCharterOptions {
   /** The charter from `cluster.charter`, or the unsigned one of a standalone PoP. */
   readonly own: Charter | SignedCharter;
   /** Undefined for a standalone PoP. */
-  readonly trust: OperatorTrust | undefined;
+  readonly trust: TrustAnchor | undefined;
   /** Path of `cluster.charter`, which `reread` reloads. */
   readonly file: string | undefined;
   /** Whether a charter key has been revoked. */

@@ -17,6 +17,7 @@ import {
   encodeCluster,
   type Genesis,
   genesisOf,
+  type TrustAnchor,
 } from '../../protocol/cluster/membership/genesis.ts';
 import { isLater, type MemberList, verifyMembers } from '../../protocol/cluster/membership/members.ts';
 import { popIdOf } from '../../protocol/cluster/membership/pop-key.ts';
@@ -66,15 +67,8 @@ export function fromPem(label: DocumentLabel, text: string, where: string): Uint
   return new Uint8Array(Buffer.from(found[1] ?? '', 'base64'));
 }
 
-/** What verifies the signatures of an operator. */
-export interface OperatorTrust {
-  /** The public key, 32 raw bytes. */
-  readonly operatorKey: Uint8Array;
-  readonly genesis: Genesis;
-}
-
 /** Decodes the cluster's public identity, so that documents can be verified without the operator's key. */
-export function clusterIn(text: string, where: string): OperatorTrust & { readonly cluster: Cluster } {
+export function clusterIn(text: string, where: string): TrustAnchor & { readonly cluster: Cluster } {
   const cluster = decodeCluster(fromPem('CLUSTER', text, where));
   return { operatorKey: cluster.operatorKey, cluster, genesis: genesisOf(cluster) };
 }
@@ -154,7 +148,7 @@ export type MembersPaths = { readonly [K in 'charter' | 'certificate']?: string 
  */
 export async function readMembers(
   { charter, certificate }: MembersPaths,
-  { operatorKey, genesis }: OperatorTrust,
+  { operatorKey, genesis }: TrustAnchor,
 ): Promise<MemberList | undefined> {
   let newest: MemberList | undefined;
   for (const path of [charter && join(dirname(charter), MEMBERS_FILE), certificate]) {
@@ -313,7 +307,7 @@ export async function loadMembership(paths: MembershipPaths, now: number): Promi
 }
 
 /** Reads and verifies a signed charter. Throws `CONFIG_INVALID` or `CHARTER_INVALID`. */
-export async function loadCharter(path: string, trust: OperatorTrust): Promise<SignedCharter> {
+export async function loadCharter(path: string, trust: TrustAnchor): Promise<SignedCharter> {
   const signed = fromPem('CHARTER', await readText(path, 'cluster.charter'), path);
   return openCharter(signed, trust.operatorKey, trust.genesis);
 }

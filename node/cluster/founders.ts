@@ -1,10 +1,10 @@
 import { type Founder, verifyFounders } from '../../protocol/cluster/membership/founders.ts';
+import type { TrustAnchor } from '../../protocol/cluster/membership/genesis.ts';
 import { codeOf } from '../../protocol/core/errors.ts';
 import type { Database, Table } from '../../protocol/core/ports/database.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import { OPERATOR_DOCUMENTS } from './charter.ts';
 import type { DocumentExchange } from './document-exchange.ts';
-import type { OperatorTrust } from './files.ts';
 import type { ClusterGenesis } from './identity.ts';
 
 const RECORD = 'founders';
@@ -17,7 +17,7 @@ export interface FoundersOptions {
   /** The signed list of founders. */
   readonly signed: Uint8Array | undefined;
   /** Undefined for a standalone PoP. */
-  readonly trust: OperatorTrust | undefined;
+  readonly trust: TrustAnchor | undefined;
 }
 
 /**

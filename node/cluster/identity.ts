@@ -10,7 +10,7 @@ import {
   renews,
 } from '../../protocol/cluster/membership/certificate.ts';
 import type { Founder } from '../../protocol/cluster/membership/founders.ts';
-import type { Genesis } from '../../protocol/cluster/membership/genesis.ts';
+import type { TrustAnchor } from '../../protocol/cluster/membership/genesis.ts';
 import { popIdOf, rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
 import type { Decision } from '../../protocol/consensus/decision/decision.ts';
 import {
@@ -46,10 +46,7 @@ export interface Identity {
 }
 
 /** Inputs of the genesis state of consensus (`genesisState`). They must be the same on all PoPs. */
-export interface ClusterGenesis {
-  readonly genesis: Genesis;
-  /** 32 raw bytes. */
-  readonly operatorKey: Uint8Array;
+export interface ClusterGenesis extends TrustAnchor {
   /** The first members of the generation. */
   readonly founders: readonly Founder[];
   /** Undefined for the generation of the founders. */

@@ -1,3 +1,4 @@
+import type { TrustAnchor } from '../../protocol/cluster/membership/genesis.ts';
 import {
   FIRST_GENERATION,
   type Generation,
@@ -14,7 +15,7 @@ import type { Database, Table } from '../../protocol/core/ports/database.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import { OPERATOR_DOCUMENTS } from './charter.ts';
 import type { DocumentExchange } from './document-exchange.ts';
-import { type MembersPaths, type OperatorTrust, readMembers } from './files.ts';
+import { type MembersPaths, readMembers } from './files.ts';
 import type { Founders } from './founders.ts';
 import type { ClusterGenesis } from './identity.ts';
 import type { Gated } from './upgrade-gate.ts';
@@ -26,7 +27,7 @@ const RETRY_MS = 5_000;
 
 export interface MembersOptions {
   /** Undefined for a standalone PoP. */
-  readonly trust: OperatorTrust | undefined;
+  readonly trust: TrustAnchor | undefined;
   readonly paths: MembersPaths;
   /** The newest list in the files at the start. */
   readonly own: MemberList | undefined;

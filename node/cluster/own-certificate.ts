@@ -5,20 +5,20 @@ import {
   verifyCertificate,
 } from '../../protocol/cluster/membership/certificate.ts';
 import type { Founder } from '../../protocol/cluster/membership/founders.ts';
+import type { TrustAnchor } from '../../protocol/cluster/membership/genesis.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
-import type { OperatorTrust } from './files.ts';
 
 const withoutDates = (certificate: Certificate) => ({ ...certificate, notBefore: 0, expiry: 0 });
 
 /** The certificate of this PoP, which the operator can renew while the PoP runs. */
 export class OwnCertificate {
   readonly #first: Certificate;
-  readonly #trust: OperatorTrust | undefined;
+  readonly #trust: TrustAnchor | undefined;
   readonly #listeners = new Set<(renewed: Founder) => void>();
   #current: Founder;
 
   /** A standalone PoP has no `trust`. */
-  constructor(own: Founder, trust: OperatorTrust | undefined) {
+  constructor(own: Founder, trust: TrustAnchor | undefined) {
     this.#first = own.certificate;
     this.#current = own;
     this.#trust = trust;

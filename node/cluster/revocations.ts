@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto';
+import type { TrustAnchor } from '../../protocol/cluster/membership/genesis.ts';
 import {
   isDecidable,
   type Revocation,
@@ -13,14 +14,14 @@ import type { Database, Table } from '../../protocol/core/ports/database.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import { OPERATOR_DOCUMENTS } from './charter.ts';
 import type { DocumentExchange } from './document-exchange.ts';
-import { type OperatorTrust, type RevocationPaths, readRevocations } from './files.ts';
+import { type RevocationPaths, readRevocations } from './files.ts';
 
 /** The range of the keys under which lists are stored. */
 const STORED = { gte: 'revocations ', lt: 'revocations!' };
 
 export interface RevocationsOptions {
   /** Undefined for a standalone PoP. */
-  readonly trust: OperatorTrust | undefined;
+  readonly trust: TrustAnchor | undefined;
   readonly paths: RevocationPaths;
 }
 

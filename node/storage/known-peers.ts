@@ -1,6 +1,6 @@
 import * as v from 'valibot';
-import type { TrustAnchor } from '../../protocol/cluster/joining/invitation.ts';
 import { inspectCertificate } from '../../protocol/cluster/membership/certificate.ts';
+import type { TrustAnchor } from '../../protocol/cluster/membership/genesis.ts';
 import {
   certificateIn,
   type PeerRecord,

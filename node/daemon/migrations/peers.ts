@@ -1,7 +1,7 @@
 import { verifyCertificate } from '../../../protocol/cluster/membership/certificate.ts';
+import type { TrustAnchor } from '../../../protocol/cluster/membership/genesis.ts';
 import { attempt } from '../../../protocol/core/attempt.ts';
 import { readPeerAddresses1 } from '../../../protocol/core/legacy/peer-addresses.ts';
-import type { Membership } from '../../cluster/files.ts';
 
 /**
  * Returns bootstrap addresses for the peers whose stored records are of the first release. A peer's new record replaces
@@ -9,7 +9,7 @@ import type { Membership } from '../../cluster/files.ts';
  */
 export function formerPeers(
   records: readonly Uint8Array[],
-  { operatorKey, genesis }: Pick<Membership, 'operatorKey' | 'genesis'>,
+  { operatorKey, genesis }: TrustAnchor,
   now: number,
 ): string[] {
   const addressesIn = (record: Uint8Array): string[] => {

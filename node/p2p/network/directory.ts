@@ -1,5 +1,4 @@
 import { hash, type KeyObject } from 'node:crypto';
-import type { TrustAnchor } from '../../../protocol/cluster/joining/invitation.ts';
 import {
   type Certificate,
   CLOCK_TOLERANCE_MS,
@@ -8,6 +7,7 @@ import {
   verifyCertificate,
 } from '../../../protocol/cluster/membership/certificate.ts';
 import type { Founder } from '../../../protocol/cluster/membership/founders.ts';
+import type { TrustAnchor } from '../../../protocol/cluster/membership/genesis.ts';
 import {
   PEER_RECORD_BYTES,
   type PeerRecord,

@@ -8,7 +8,7 @@ import {
 } from '../../../protocol/admin/operator/calls.ts';
 import { OUTCOME, signOrder } from '../../../protocol/admin/operator/orders.ts';
 import { openReceipt, RECEIPTS, WITH_RECEIPT } from '../../../protocol/admin/operator/receipts.ts';
-import type { TrustAnchor } from '../../../protocol/cluster/joining/invitation.ts';
+import type { TrustAnchor } from '../../../protocol/cluster/membership/genesis.ts';
 import type { MemberList } from '../../../protocol/cluster/membership/members.ts';
 import type { RevocationSet } from '../../../protocol/cluster/membership/revocation-set.ts';
 import { coded, codeOf, PresageError } from '../../../protocol/core/errors.ts';

@@ -1,7 +1,7 @@
 import { revocationsIn, type Survey, type SurveyedPop } from '../../../protocol/admin/operator/calls.ts';
 import { RECEIPTS } from '../../../protocol/admin/operator/receipts.ts';
-import type { TrustAnchor } from '../../../protocol/cluster/joining/invitation.ts';
 import { type Certificate, inspectCertificate } from '../../../protocol/cluster/membership/certificate.ts';
+import type { TrustAnchor } from '../../../protocol/cluster/membership/genesis.ts';
 import {
   isLater,
   type MemberList,

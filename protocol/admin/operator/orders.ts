@@ -2,7 +2,7 @@ import { hash, type KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { checkDelegation, DELEGATION_BYTES, openDelegation } from '../../cluster/membership/delegation.ts';
 import { openDocument, signDocument } from '../../cluster/membership/envelope.ts';
-import { type Genesis, genesisSchema } from '../../cluster/membership/genesis.ts';
+import { type Genesis, genesisSchema, type TrustAnchor } from '../../cluster/membership/genesis.ts';
 import { popIdOf, publicKeyOf } from '../../cluster/membership/pop-key.ts';
 import { BoundedMap } from '../../core/bounded-map.ts';
 import { coded, isErrorCode, PresageError } from '../../core/errors.ts';
@@ -83,10 +83,8 @@ export const FORWARD_PROTOCOL = streamProtocol({
   reply: opaque(OUTCOME.maxBytes),
 });
 
-export interface OrderTrust {
+export interface OrderTrust extends TrustAnchor {
   readonly self: PopId;
-  readonly operatorKey: Uint8Array;
-  readonly genesis: Genesis;
   isRevoked(key: PopId): boolean;
 }
 

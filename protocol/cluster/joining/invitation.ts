@@ -9,9 +9,9 @@ import {
   type Cluster,
   decodeCluster,
   encodeCluster,
-  type Genesis,
   genesisOf,
   genesisSchema,
+  type TrustAnchor,
 } from '../membership/genesis.ts';
 import { rawPublicKey } from '../membership/pop-key.ts';
 
@@ -25,13 +25,6 @@ export interface Invitation {
   readonly bootstrap: readonly string[];
   /** Whether the cluster had no founders yet, so that the new machines must relay requests themselves. */
   readonly founding: boolean;
-}
-
-/** The values that verify documents of the operator. */
-export interface TrustAnchor {
-  /** 32 raw bytes. */
-  readonly operatorKey: Uint8Array;
-  readonly genesis: Genesis;
 }
 
 /** The content of the text that the operator passes to a new machine. */

@@ -3,9 +3,9 @@ import { PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
 import { decode, messageSpec } from '../../core/wire/codec.ts';
 import { bytes, rows, text } from '../../core/wire/schemas.ts';
+import type { TrustAnchor } from '../membership/genesis.ts';
 import { popIdOf } from '../membership/pop-key.ts';
 import { GRANT_BYTES } from './grant.ts';
-import type { TrustAnchor } from './invitation.ts';
 import { type JoinRequest, REQUEST_BYTES, verifyRequest } from './request.ts';
 
 /** One call and its reply per connection. Callers need no certificate. */

@@ -7,16 +7,10 @@ import type { Wire } from '../../core/wire/packing.ts';
 import { bytes, popId, regionId, rows, uint } from '../../core/wire/schemas.ts';
 import { popName } from '../membership/certificate.ts';
 import { openEnvelope, readBody, signDocument, signEnvelope } from '../membership/envelope.ts';
+import type { TrustAnchor } from '../membership/genesis.ts';
 import { popIdOf, publicKeyOf, verifyBody } from '../membership/pop-key.ts';
 import { recipientKeyOf } from './grant.ts';
-import {
-  checkExpiry,
-  INVITATION_BYTES,
-  type Invitation,
-  openInvitation,
-  type Token,
-  type TrustAnchor,
-} from './invitation.ts';
+import { checkExpiry, INVITATION_BYTES, type Invitation, openInvitation, type Token } from './invitation.ts';
 
 /** The fields that a machine requests for its certificate. The operator may override them. */
 export interface RequestedFields {

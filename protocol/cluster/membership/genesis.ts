@@ -18,6 +18,13 @@ export interface Cluster {
   readonly generation: number;
 }
 
+/** The values that verify documents of the operator. */
+export interface TrustAnchor {
+  /** The public key, 32 raw bytes. */
+  readonly operatorKey: Uint8Array;
+  readonly genesis: Genesis;
+}
+
 const DOMAIN = 'presage/genesis/1\0';
 const SCHEMA = v.strictTuple([v.literal(1), bytes(32, 32), text(64, 1), uint(0xffff_ffff)]);
 

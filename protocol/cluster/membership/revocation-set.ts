@@ -1,5 +1,5 @@
 import type { PopId } from '../../core/ids.ts';
-import type { Genesis } from './genesis.ts';
+import type { Genesis, TrustAnchor } from './genesis.ts';
 import { type Revocation, type RevocationList, verifyRevocations } from './revocation.ts';
 
 // Revocations only accumulate. Each list repeats the one before it, but two copies of the operator's directory can sign
@@ -38,10 +38,7 @@ export class RevocationSet implements RevocationList {
   #keys: ReadonlySet<PopId> = new Set();
 
   /** Throws like `add`. */
-  constructor(
-    trust: { readonly operatorKey: Uint8Array; readonly genesis: Genesis },
-    lists: readonly Uint8Array[] = [],
-  ) {
+  constructor(trust: TrustAnchor, lists: readonly Uint8Array[] = []) {
     this.genesis = trust.genesis;
     this.#operatorKey = trust.operatorKey;
     for (const list of lists) this.add(list);

@@ -1,6 +1,6 @@
 import { createPrivateKey } from 'node:crypto';
 import type { Founder } from '../../cluster/membership/founders.ts';
-import type { Genesis } from '../../cluster/membership/genesis.ts';
+import type { TrustAnchor } from '../../cluster/membership/genesis.ts';
 import { FIRST_GENERATION } from '../../cluster/membership/members.ts';
 import { verifyByPop } from '../../cluster/membership/pop-key.ts';
 import { sign } from '../../core/ed25519.ts';
@@ -25,12 +25,9 @@ import { committeesOf, type DecidedState, genesisState, knowsRules, nextCommitte
 import { encodeState } from './state-codec.ts';
 
 /** Settings and stored state with which a PoP takes part in consensus. */
-export interface ConsensusSetup {
-  readonly genesis: Genesis;
+export interface ConsensusSetup extends TrustAnchor {
   /** Undefined for the generation of the founders. */
   readonly generation?: LaterGeneration | undefined;
-  /** 32 raw bytes. */
-  readonly operatorKey: Uint8Array;
   /** The members before height 1, the same at every PoP. */
   readonly founders: readonly Founder[];
   /** This PoP's Ed25519 key: PKCS #8, DER. */

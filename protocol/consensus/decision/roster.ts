@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import { openTerms, signerOf, TERMS_BYTES } from '../../cluster/charter/terms.ts';
 import { inspectCertificate } from '../../cluster/membership/certificate.ts';
-import type { Genesis } from '../../cluster/membership/genesis.ts';
+import type { Genesis, TrustAnchor } from '../../cluster/membership/genesis.ts';
 import type { Generation } from '../../cluster/membership/members.ts';
 import { isDecidable, verifyRevocations } from '../../cluster/membership/revocation.ts';
 import { PresageError } from '../../core/errors.ts';
@@ -45,11 +45,8 @@ export interface LaterGeneration extends Generation {
 }
 
 /** The keys that operations are verified with. They never change during a generation. */
-export interface ClusterTrust {
-  readonly genesis: Genesis;
+export interface ClusterTrust extends TrustAnchor {
   readonly generation?: LaterGeneration | undefined;
-  /** 32 raw bytes. */
-  readonly operatorKey: Uint8Array;
   /** Whether `pop` signed `message`. Never throws. */
   readonly verify: (pop: PopId, message: Uint8Array, signature: Uint8Array) => boolean;
 }
