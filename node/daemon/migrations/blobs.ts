@@ -146,7 +146,7 @@ export class OldBlobs {
       if (cipher) await writeExactly(to, chunkPosition(index, true), cipher.encrypt(index, chunk));
     }
     const hash = blobHashOf(name.size, chunks);
-    const { header, table } = encodeFrame({ hash, size: name.size, chunks }, 'disk', cipher?.salt);
+    const { header, table } = encodeFrame({ hash, size: name.size, chunks }, cipher?.salt);
     await writeExactly(to, tablePosition(name), table);
     await to.truncate(fileBytes(name));
     await writeExactly(to, 0, header);

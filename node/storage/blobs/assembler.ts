@@ -219,7 +219,7 @@ export class ChunkAssembler implements BlobAssembler {
     this.#wake();
     const shape = { size: this.#manifest.size, encrypted: this.#cipher !== undefined };
     try {
-      const { header, table } = encodeFrame(this.#manifest, 'disk', this.#cipher?.salt);
+      const { header, table } = encodeFrame(this.#manifest, this.#cipher?.salt);
       await this.#host.calls.run(async () => {
         await writeExactly(this.#file, tablePosition(shape), table);
         await writeExactly(this.#file, 0, header);

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
-import { CHUNK_BYTES, type Manifest, type Tier } from '../../../protocol/core/ports/blobs.ts';
+import { CHUNK_BYTES, type Manifest } from '../../../protocol/core/ports/blobs.ts';
 import { SALT_BYTES, TAG_BYTES } from './cipher.ts';
 
 /**
@@ -9,7 +9,7 @@ import { SALT_BYTES, TAG_BYTES } from './cipher.ts';
  *
  *     0  magic "PRSGBLOB"        8
  *     8  version                 u16, little endian as all numbers here
- *    10  tier                    u8   0 disk, 1 memory
+ *    10  tier                    u8   0; old files may have 1 (memory), which is ignored
  *    11  encoding                u8   0 plain, 1 each chunk encrypted and followed by its tag
  *    12  chunk length            u32
  *    16  size of the body        u64
@@ -74,15 +74,10 @@ export interface BlobFrame extends Manifest {
 }
 
 /** Header and chunk table of a blob. */
-export function encodeFrame(
-  manifest: Manifest,
-  tier: Tier,
-  salt: Buffer | undefined,
-): { header: Buffer; table: Buffer } {
+export function encodeFrame(manifest: Manifest, salt: Buffer | undefined): { header: Buffer; table: Buffer } {
   const header = Buffer.alloc(HEADER_BYTES);
   MAGIC.copy(header);
   header.writeUInt16LE(BLOB_VERSION, 8);
-  header.writeUInt8(tier === 'memory' ? 1 : 0, 10);
   header.writeUInt8(salt ? 1 : 0, 11);
   header.writeUInt32LE(CHUNK_BYTES, 12);
   header.writeBigUInt64LE(BigInt(manifest.size), 16);

@@ -112,7 +112,7 @@ export class Spool implements BlobWriter {
       this.#host.hasher.end?.();
       const chunks = this.#size % CHUNK_BYTES > 0 ? [...this.#chunks, this.#rest] : this.#chunks;
       const manifest = { hash: blobHashOf(this.#size, chunks), size: this.#size, chunks };
-      const { header, table } = encodeFrame(manifest, 'disk', cipher?.salt);
+      const { header, table } = encodeFrame(manifest, cipher?.salt);
       const rest = [...last, ...(this.#sealing?.end() ?? []), table];
       const file = this.#file ?? (await this.#open());
       await this.#reserve(this.#size);

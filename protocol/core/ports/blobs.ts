@@ -64,8 +64,6 @@ export interface Blobs {
   close(): Promise<void>;
 }
 
-export type Tier = 'memory' | 'disk';
-
 export interface StoreOptions {
   /** Whether to encrypt the blob on disk. A blob that is already encrypted stays encrypted. */
   readonly encrypted: boolean;

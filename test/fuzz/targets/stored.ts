@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import * as v from 'valibot';
 import { PURGE_BATCHES } from '../../../actors/invalidation/purge-archive.ts';
 import { REPLICA_RECORD, VERSIONS } from '../../../actors/services/storage/tables.ts';
@@ -37,8 +38,15 @@ const things = recordTable(
 );
 
 const manifest = manifestOf(Buffer.alloc(1_300_000, 'body'));
-const frame = encodeFrame(manifest, 'disk', undefined);
-const sealed = encodeFrame(manifest, 'memory', Buffer.alloc(16, 1));
+const frame = encodeFrame(manifest, undefined);
+const sealed = encodeFrame(manifest, Buffer.alloc(16, 1));
+// An old file of the memory tier, with its checksum.
+sealed.header.writeUInt8(1, 10);
+createHash('sha256')
+  .update(sealed.header.subarray(0, 96))
+  .update(sealed.table)
+  .digest()
+  .copy(sealed.header, 96);
 
 /** Checks that frame parsing does not depend on chunk boundaries. */
 function readFrames(input: Uint8Array): unknown {
