@@ -147,7 +147,7 @@ async function build(wanted: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const world = { clock, demand, random, log, metrics, events };
 
   checkCombinations(wanted);
-  await checkOpenFiles(wanted, world);
+  checkOpenFiles(wanted, world);
   const sockets = await KeptSockets.open(process.env, log);
   const { config, problems: closed } = await withoutUnbindable(explained, sockets);
   await refuseNewer(config.dataDir);

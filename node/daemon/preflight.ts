@@ -38,8 +38,8 @@ export function checkCombinations({ p2p, cluster, front, http }: Config): void {
 }
 
 /** Warns if connections would fail for lack of file descriptors, and shows their limit in `status`. */
-export async function checkOpenFiles({ http }: Config, { log, metrics }: World): Promise<void> {
-  const max = await openFilesLimit();
+export function checkOpenFiles({ http }: Config, { log, metrics }: World): void {
+  const max = openFilesLimit();
   if (max === undefined) return;
   declareLimit(metrics, 'process.files', { max });
   const shortage = fileShortage(max, http.connections);

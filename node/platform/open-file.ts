@@ -1,9 +1,7 @@
-import { fstatSync, readFileSync, readvSync } from 'node:fs';
+import { fstatSync, readvSync } from 'node:fs';
 import { PresageError } from '../../protocol/core/errors.ts';
 import type { ExtentFile, FileStamp, LentFile } from '../../protocol/core/ports/extents.ts';
 import { isCached } from './page-cache.ts';
-
-const USUAL_FILES_MAX = 1_024;
 
 export interface FileOwner extends Pick<ExtentFile, 'load'> {
   /** Absent for a file that is still being written. */
@@ -14,17 +12,6 @@ export interface FileOwner extends Pick<ExtentFile, 'load'> {
   wasReadElsewhere?(): boolean;
   /** Called after the last `release`. */
   close(): void;
-}
-
-/** Returns how many files the process may have open. */
-export function openFilesMax(): number {
-  try {
-    return Number(
-      /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'latin1'))?.[1] ?? USUAL_FILES_MAX,
-    );
-  } catch {
-    return USUAL_FILES_MAX;
-  }
 }
 
 /** Returns the present stamp of an open file. Its inode is in memory, so this does not wait for the disk. */

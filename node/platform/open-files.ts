@@ -1,11 +1,12 @@
-import { readFile } from 'node:fs/promises';
+import { readFileSync } from 'node:fs';
+import { attempt } from '../../protocol/core/attempt.ts';
 
 /** Descriptors for everything but clients: origins, peers, the store and threads. */
 const OTHER_FILES = 2_048;
 
 /** Returns how many files this process may have open, or `undefined` if the system does not tell or has no limit. */
-export async function openFilesLimit(): Promise<number | undefined> {
-  const limits = await readFile('/proc/self/limits', 'utf8').catch(() => '');
+export function openFilesLimit(): number | undefined {
+  const limits = attempt(() => readFileSync('/proc/self/limits', 'utf8')) ?? '';
   const [, soft] = /^Max open files +(\d+)/m.exec(limits) ?? [];
   return soft === undefined ? undefined : Number(soft);
 }

@@ -7,7 +7,7 @@ import { type Finding, failure, ok, reasonOf, skipped, warning } from './finding
 /** Checks the configured ports. If the daemon runs, they must be in use; otherwise, they must be free. */
 export async function checkPorts(config: Config, running: boolean): Promise<Finding[]> {
   // A running daemon reports its own limit.
-  const shortage = !running && fileShortage(await openFilesLimit(), config.http.connections);
+  const shortage = !running && fileShortage(openFilesLimit(), config.http.connections);
   const findings = (await tryPorts(config))
     .filter(([{ port }]) => port !== 0)
     .map(([listener, error]) => findingOf(listener, error ? reasonOf(error) : 'free', running));

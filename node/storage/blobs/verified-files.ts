@@ -3,13 +3,15 @@ import { promisify } from 'node:util';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { tagOf } from '../../../protocol/core/ports/entries.ts';
 import { Extent, type FileStamp } from '../../../protocol/core/ports/extents.ts';
-import { OpenFile, openFilesMax, stampOf } from '../../platform/open-file.ts';
+import { OpenFile, stampOf } from '../../platform/open-file.ts';
+import { openFilesLimit } from '../../platform/open-files.ts';
 import { isCached, openIfCached } from '../../platform/page-cache.ts';
 import type { BlobFiles } from './files.ts';
 import { HEADER_BYTES, type StoredBlob } from './format.ts';
 
 /** Maximum number of files that stay open for their next reader, and their share of the process's limit. */
 const KEPT = { max: 4_096, share: 1 / 8 };
+const USUAL_FILES_MAX = 1_024;
 /**
  * Time after which a chunk is hashed again, real ms. Another program, such as a backup, may have brought it back from the
  * disk without our noticing.
@@ -50,7 +52,8 @@ export class VerifiedFiles {
   /** `threads` is the number of those that divide one allowance of open files. */
   constructor(paths: readonly BlobFiles[], diskReads: Uint32Array, threads: number, load: LoadBytes) {
     this.#diskReads = diskReads;
-    this.#keptMax = Math.min(KEPT.max, Math.floor((KEPT.share * openFilesMax()) / threads));
+    const filesMax = openFilesLimit() ?? USUAL_FILES_MAX;
+    this.#keptMax = Math.min(KEPT.max, Math.floor((KEPT.share * filesMax) / threads));
     this.#paths = paths;
     this.#load = load;
   }
