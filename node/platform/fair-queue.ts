@@ -1,3 +1,5 @@
+import { addCount } from '../../protocol/core/maps.ts';
+
 /** A request for a slot of a `FairQueue`. */
 export interface SlotClaim {
   /** Lets the claim also wait in the line of another network, which needs the same response. */
@@ -112,9 +114,7 @@ export class FairQueue {
   }
 
   #charge(network: string, slots: number): void {
-    const held = (this.#held.get(network) ?? 0) + slots;
-    if (held > 0) this.#held.set(network, held);
-    else this.#held.delete(network);
+    addCount(this.#held, network, slots);
     this.#active += slots;
     this.#shared?.add(slots);
   }

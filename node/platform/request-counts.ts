@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../protocol/core/maps.ts';
 import { Histogram } from './histogram.ts';
 
 /** The requests of one site that had the same outcome. */
@@ -33,9 +34,7 @@ export class RequestCounts {
 
   #begin(site: string, outcome: number): RequestCount {
     const count = { site, outcome, requests: 0, bytes: 0, durations: new Histogram() };
-    const outcomes = this.#sites.get(site) ?? [];
-    outcomes[outcome] = count;
-    this.#sites.set(site, outcomes);
+    getOrCreate(this.#sites, site, () => [])[outcome] = count;
     return count;
   }
 }

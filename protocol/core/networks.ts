@@ -1,5 +1,6 @@
 import ipaddr from 'ipaddr.js';
 import { PresageError } from './errors.ts';
+import { getOrCreate } from './maps.ts';
 import { Trie } from './network-trie.ts';
 
 /** Length of the prefix of `::ffff:192.0.2.1`, bits. */
@@ -32,11 +33,8 @@ export function parseNetwork(cidr: string): IpNetwork {
 /** Returns a function that tells whether an address is in one of many networks, in a time that does not depend on them. */
 export function networkSet(cidrs: readonly string[]): (address: ArrayLike<number>) => boolean {
   const tries = new Map<number, Trie>();
-  for (const { bytes, length } of cidrs.map(parseNetwork)) {
-    const trie = tries.get(bytes.length) ?? new Trie();
-    trie.add(bytes, length, 0);
-    tries.set(bytes.length, trie);
-  }
+  for (const { bytes, length } of cidrs.map(parseNetwork))
+    getOrCreate(tries, bytes.length, () => new Trie()).add(bytes, length, 0);
   return (address) => (tries.get(address.length)?.find(address) ?? -1) >= 0;
 }
 

@@ -4,6 +4,7 @@ import { attempt } from '../../../protocol/core/attempt.ts';
 import { printOf } from '../../../protocol/core/blob-table.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
 import { readReplicaRecord1 } from '../../../protocol/core/legacy/replica-record.ts';
+import { addCount } from '../../../protocol/core/maps.ts';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Table } from '../../../protocol/core/ports/database.ts';
 import { MAX_BODY_BYTES, MAX_RECORD_BYTES } from '../../../protocol/core/ports/entries.ts';
@@ -119,8 +120,7 @@ class ResponseMover {
     let total = 0;
     for await (const [, bytes] of this.#rows.entries()) {
       const replica = attempt(() => readReplicaRecord1(bytes));
-      if (replica && replica.size <= MAX_BODY_BYTES)
-        this.#references.set(replica.content, (this.#references.get(replica.content) ?? 0) + 1);
+      if (replica && replica.size <= MAX_BODY_BYTES) addCount(this.#references, replica.content, 1);
       this.#room.bytes -= bytes.length;
       total += 1;
     }
@@ -130,12 +130,8 @@ class ResponseMover {
 
   async #release(content: BlobHash): Promise<void> {
     const count = this.#references.get(content);
-    if (count === undefined) return;
-    if (count > 1) this.#references.set(content, count - 1);
-    else {
-      this.#references.delete(content);
-      await this.#blobs.remove(content);
-    }
+    addCount(this.#references, content, -1);
+    if (count === 1) await this.#blobs.remove(content);
   }
 
   async #move(old: Replica): Promise<'kept' | 'stale' | 'purged' | 'damaged'> {

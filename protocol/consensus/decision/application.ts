@@ -1,4 +1,5 @@
 import { PresageError } from '../../core/errors.ts';
+import { getOrCreate } from '../../core/maps.ts';
 import type { Application, HeightContext, Included, Proposed, Transition } from '../agreement/steps.ts';
 import type { Committees } from './committees.ts';
 import { decodeProposal, type ForecastProposal, proposalBytesMax } from './proposal.ts';
@@ -36,11 +37,7 @@ export class ForecastApplication implements Application {
 
   /** Decodes a state. Throws `WIRE_*`. */
   stateOf(encoded: Uint8Array): DecidedState {
-    const known = this.#states.get(encoded);
-    if (known !== undefined) return known;
-    const state = decodeState(encoded);
-    this.#states.set(encoded, state);
-    return state;
+    return getOrCreate(this.#states, encoded, () => decodeState(encoded));
   }
 
   /** Decodes an included proposal, for display. Undefined if it is empty. */

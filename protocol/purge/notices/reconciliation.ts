@@ -1,4 +1,5 @@
 import type { PopId } from '../../core/ids.ts';
+import { getOrCreate } from '../../core/maps.ts';
 import type { Ledger } from './ledger.ts';
 import {
   expectReply,
@@ -96,9 +97,7 @@ export class Reconciliation {
           shared.push(id);
           continue;
         }
-        const list = wanted.get(issuer) ?? [];
-        list.push(id);
-        wanted.set(issuer, list);
+        getOrCreate(wanted, issuer, () => []).push(id);
         count += 1;
         if (count < MAX_NOTICES_PER_FRAME) continue;
         this.#queue.push({ type: 'fetch', wanted });

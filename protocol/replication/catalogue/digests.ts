@@ -1,5 +1,6 @@
 import { BoundedMap } from '../../core/bounded-map.ts';
 import type { PopId } from '../../core/ids.ts';
+import { mix32 } from '../../core/math/rendezvous.ts';
 import { streamProtocol } from '../../core/ports/streams.ts';
 import { messageCodec } from '../../core/wire/codec.ts';
 import { record } from '../../core/wire/fields.ts';
@@ -46,10 +47,7 @@ export const DIGEST_PROTOCOL = streamProtocol({
 
 /** Part of the protocol, like `PROBES`. It mixes as the end of MurmurHash3 does. */
 function bitOf(tag: number, probe: number, page: Uint8Array): number {
-  let hash = (tag + Math.imul(probe, 0x9e3779b9)) | 0;
-  hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
-  hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
-  return ((hash ^ (hash >>> 16)) >>> 1) % (8 * page.length);
+  return (mix32((tag + Math.imul(probe, 0x9e3779b9)) | 0) >>> 1) % (8 * page.length);
 }
 
 export function digestPageOf(tags: readonly number[]): Uint8Array {
