@@ -15,6 +15,7 @@ import {
 } from '../../../platform/terminal.ts';
 import { listed } from '../../../platform/wording.ts';
 import { choice, count, instant, list, number, text } from './fields.ts';
+import { gaps } from './requests.ts';
 
 export const WEEK_DAYS = 7;
 
@@ -92,10 +93,7 @@ export const gainResult = v.object({
   siteCount: count('Number of sites in `total`'),
   days: list(period, 'The same for each day, oldest first'),
   weeks: list(period, 'The same for each seven days, oldest first. The last week ends today'),
-  unreachable: list(
-    v.string(),
-    'Names of the PoPs that are not included: unreachable, or of an older version',
-  ),
+  unreachable: gaps.unreachable,
 });
 export type Gain = v.InferOutput<typeof gainResult>;
 
