@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
+import { attempt } from '../../protocol/core/attempt.ts';
 
 /** `npm run build` writes this file beside the compiled module. */
 const RECORD = new URL('commit.txt', import.meta.url);
@@ -10,10 +11,6 @@ export function findCommit(): string | undefined {
   if (existsSync(RECORD)) return readFileSync(RECORD, 'utf8').trim() || undefined;
   // Without this check, git would describe any repository above the sources.
   if (!existsSync(new URL('.git', CHECKOUT))) return undefined;
-  try {
-    const args = ['describe', '--always', '--abbrev=7', '--exclude=*', '--dirty=.modified'];
-    return execFileSync('git', args, { cwd: CHECKOUT, encoding: 'utf8', stdio: 'pipe' }).trim();
-  } catch {
-    return undefined;
-  }
+  const args = ['describe', '--always', '--abbrev=7', '--exclude=*', '--dirty=.modified'];
+  return attempt(() => execFileSync('git', args, { cwd: CHECKOUT, encoding: 'utf8', stdio: 'pipe' }).trim());
 }

@@ -36,23 +36,23 @@ export function openLog(options: LogOptions = {}): Log {
     },
     stream,
   );
-  return wrap(logger.child(plain(options.fields ?? {})));
+  return wrap(logger.child(plain(options.fields)));
 }
 
 type Logger = ReturnType<typeof pino>;
 
 function wrap(logger: Logger): Log {
   return {
-    debug: (message, fields) => logger.debug(fields === undefined ? {} : plain(fields), message),
-    info: (message, fields) => logger.info(fields === undefined ? {} : plain(fields), message),
-    warn: (message, fields) => logger.warn(fields === undefined ? {} : plain(fields), message),
-    error: (message, fields) => logger.error(fields === undefined ? {} : plain(fields), message),
+    debug: (message, fields) => logger.debug(plain(fields), message),
+    info: (message, fields) => logger.info(plain(fields), message),
+    warn: (message, fields) => logger.warn(plain(fields), message),
+    error: (message, fields) => logger.error(plain(fields), message),
     child: (fields) => wrap(logger.child(plain(fields))),
   };
 }
 
 /** Converts errors and bigints for JSON. */
-function plain(fields: LogFields): Record<string, unknown> {
+function plain(fields: LogFields = {}): Record<string, unknown> {
   const result: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(fields)) {
     result[name] =
