@@ -68,8 +68,9 @@ export async function addIndex(
       }
       // A mirror that lacks all lists is broken.
       if (named.isOptional && isLacking(data.status) && ++skipped.lacking < indexes.size - 1) continue;
-      const usual =
-        'Check the URL. docs/guides/events.md#preload-files lists the formats that Presage reads. To load only this file, pass its URL to `presage preload -`.';
+      const usual = data.status
+        ? 'Check the URL, and that the origin serves it without a login.'
+        : 'Check the URL. docs/guides/events.md#preload-files lists the formats that Presage reads. To load only this file, pass its URL to `presage preload -`.';
       const remedy = code.startsWith('INPUT_') ? usual : data.remedy;
       throw new PresageError(code, `${named.url}: ${message}`, { remedy }, error);
     }

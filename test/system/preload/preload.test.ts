@@ -188,7 +188,7 @@ describe('presage release', { timeout: 180_000 }, () => {
     const refused = await preload(pop(0), [`${BASE}nothing.xml`]);
     expect(refused).toMatchObject({
       code: 1,
-      err: expect.stringContaining('nothing.xml: the origin responds with status 404'),
+      err: expect.stringMatching(/nothing.xml: the origin responds with status 404.*the origin serves it/s),
     });
   });
 
