@@ -78,6 +78,9 @@ const ROUTINE: readonly (readonly [kind: RegExp, cause: string])[] = [
 const OVERLOAD = 4;
 const MISSED_DEADLINE = /(PEER|ADMIT|ASK)_TIMEOUT|PEER_BUSY|^warn: .*(decision|peer keeps failing)/;
 
+/** An eviction deletes a blob before it has logged that. A crash in between leaves a record, until it is next read. */
+const EVICTED_BLOB = /^(blobs_lost|warn: blob is damaged or missing) CONTENT_MISSING/;
+
 /** Time after a disruption in which daemons may still report its effects, seconds: their longest deadline. */
 const AFTERMATH = 20;
 
@@ -98,6 +101,8 @@ export function causeOf(
       effects.some(({ of, isLocal }) => of.includes(one.kind) && (!isLocal || one.pop === pop)),
   );
   if (disruption || !isInside) return disruption?.kind;
+  if (EVICTED_BLOB.test(kind) && disruptions.some((one) => one.kind === 'crash' && one.pop === pop))
+    return 'crash during an eviction';
   const routine = ROUTINE.find(([pattern]) => pattern.test(kind));
   if (routine) return routine[1];
   return load >= OVERLOAD && MISSED_DEADLINE.test(kind) ? 'overloaded machine' : undefined;

@@ -6,8 +6,10 @@ import { LIFETIME_SECONDS } from './site.ts';
 
 /** Share of a run in which caches and tables fill. Trends are measured after it. */
 export const WARM_UP = 1 / 3;
-/** Shortest run whose warm-up includes the first expiry of most responses, and whose memory is judged, seconds. */
+/** Shortest run whose warm-up includes the first expiry of most responses, seconds. */
 const TRENDS_FROM = 3 * LIFETIME_SECONDS;
+/** Time in which the heap fills, however long the run is, and the shortest run whose heap is judged, seconds. Time series fill last. */
+const HEAP = { filling: 2_400, judgedFrom: 3_600 };
 /** Shortest run whose rate is judged, seconds. In a shorter one, disruptions leave no time to recover. */
 const RATE_FROM = 720;
 /** Maximum growth per hour that counts as flat, as a share of the median. */
@@ -55,11 +57,12 @@ const check = (name: string, holds: boolean, evidence: string, isJudged = true):
 
 export function judge(run: Run): Verdict {
   const warm = run.samples.filter(({ at }) => at >= WARM_UP * run.seconds);
+  const filled = warm.filter(({ at }) => at >= HEAP.filling);
   const isLong = run.seconds >= TRENDS_FROM;
   const checks = [
     ...correctness(run),
     ...operation(run),
-    flatHeap(warm, isLong),
+    flatHeap(filled, Math.round(run.seconds) >= HEAP.judgedFrom),
     steadyRate(run.samples, Math.round(run.seconds) >= RATE_FROM),
     steadyHitRatio(isLong ? warm : run.samples, isLong),
   ];

@@ -26,6 +26,15 @@ describe('Soak test', () => {
       expect(causeOf({ ...failure, ...change }, [crash])).toBeUndefined();
   });
 
+  it('accepts a missing blob only at a PoP that has crashed, and a damaged one never', () => {
+    const crash: Disruption = { kind: 'crash', pop: 1, from: 10, to: 20 };
+    const lost: Failure = { source: 'metric', kind: 'blobs_lost CONTENT_MISSING', pop: 1, since: 200 };
+    expect(causeOf(lost, [crash])).toBeDefined();
+    expect(causeOf(lost, [{ ...crash, kind: 'restart' }])).toBeUndefined();
+    for (const change of [{ pop: 0 }, { kind: 'blobs_lost CONTENT_MISMATCH' }])
+      expect(causeOf({ ...lost, ...change }, [crash])).toBeUndefined();
+  });
+
   it('accepts ORIGIN_CHANGED once at each PoP, soon after a sliced file was replaced', () => {
     const journal = new Journal(scratch(onTestFinished));
     const unexplainedAfter = (pop: number, since: number, times = 1) => {
