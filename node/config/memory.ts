@@ -11,7 +11,7 @@ const MIB = 1024 * 1024;
 const BASE_BYTES = 256 * MIB;
 const THREAD_BYTES = 48 * MIB;
 const OBJECT_BYTES = 16;
-/** What a busy member adds: compiled code, the lists of its peers, and forecasts. The minimum does not demand it. */
+/** Further memory of a busy member, for compiled code, peer catalogues and forecasts. `leastMemory` excludes it. */
 const BUSY_BYTES = 96 * MIB;
 /** An HTTP thread also holds prepared responses and cached bodies. */
 const HTTP_THREAD_BYTES = 96 * MIB;

@@ -221,7 +221,7 @@ export class Quotas {
   #checkMemory(own: number): void {
     const { memory } = this.#deps;
     if (!memory) return;
-    // So few requests are not what has filled the memory, and the reserve has room for them.
+    // Refusing a few requests would free almost nothing, so they may use the reserve until memory is exhausted.
     const guaranteed = memory.isExhausted ? GUARANTEED.perNetwork : GUARANTEED.total;
     const isShort =
       (own >= guaranteed && own * REQUEST_BYTES_MAX >= memory.spareBytes) ||
