@@ -1,4 +1,5 @@
-import { afterEach, describe, expect, it } from 'vitest';
+import { setImmediate } from 'node:timers/promises';
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { IS_LONG } from '../../support/programs.ts';
 import { addressIn, revocationsOf, STALE_HOST } from '../cluster/operator.ts';
 import { SeededDraws } from '../world/random.ts';
@@ -48,6 +49,19 @@ async function download(path: string, afterBytes: number, interrupt: () => unkno
     (response) => response?.whole && [1, 2].find((version) => response.body.equals(bodyAt(path, version))),
   );
 }
+
+it('completes a paused download, however much real time the simulation takes', async () => {
+  const path = '/films/1~3000000.mp4';
+  await start('parent', path, true);
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  onTestFinished(() => void vi.useRealTimers());
+  const wait = async () => {
+    await setImmediate();
+    vi.advanceTimersByTime(3_600_000);
+  };
+  const request = { host: STALE_HOST, path, address: addressIn(FAR, 1), pause: { afterBytes: 1, wait } };
+  expect((await cluster.finish(cluster.pop(FAR).request(request)))?.whole).toBe(true);
+});
 
 describe.each(['parent', 'holder'])('A download from a %s', (source) => {
   const names = Object.keys(FAULTS) as (keyof typeof FAULTS)[];

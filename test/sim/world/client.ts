@@ -36,6 +36,8 @@ export interface ClientResponse {
 
 /** The part of `ServerResponse` that the edge uses. Only a pause causes backpressure. */
 class Sink extends EventEmitter {
+  /** Keeps the edge from starting a deadline on real time, which would cut paused clients on a slow machine. */
+  readonly isRelayed = true;
   headersSent = false;
   writableFinished = false;
   destroyed = false;
