@@ -41,7 +41,8 @@ export const jupyter = program({
     const [cwd, port] = [stage.folder('notebooks'), await freePort()];
     for (const file of FILES) writeFiles(cwd, { [file.slice('/files/'.length)]: 'Edition 1' });
     const flags = ['--ip=127.0.0.1', `--port=${port}`, '--allow-root', '--ServerApp.token=secret'];
-    await stage.serve(port, PYTHON, ['-m', 'jupyter_server', ...flags], { cwd });
+    // An idle Jupyter sometimes stays after SIGTERM. Its kernel ends with it.
+    await stage.serve(port, PYTHON, ['-m', 'jupyter_server', ...flags], { cwd, signal: 'SIGKILL' });
     return { port };
   },
   async scenario(run) {
