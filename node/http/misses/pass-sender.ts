@@ -157,11 +157,13 @@ export class PassSender {
       return isRenewing ? withCookiesOf(other, response.headers) : other;
     }
     if (own) fills.revalidations.observe(own, fetched);
+    let isReplaced = false;
     if (own && response.status === 304) {
       response.body.destroy();
       const freshened = await freshen(this.#context, resolved, own, fetched);
-      if (freshened?.kind === 'stored' || (freshened?.kind !== 'personal' && !isRenewing))
+      if (freshened?.kind === 'stored' || (!freshened && !isRenewing))
         return this.#confirmed(pass, own, freshened);
+      isReplaced = freshened?.kind === 'replaced';
       const cookies = response.headers.filter(([name]) => name === 'set-cookie');
       fetched = withStoredBody(
         this.#context,
@@ -189,7 +191,7 @@ export class PassSender {
       markers.matched(resolved, sent.stripped);
       fetched = { ...fetched, response: valid };
     }
-    return this.#replyOf(pass, fetched, hasChanged(), cancel);
+    return this.#replyOf(pass, fetched, isReplaced || hasChanged(), cancel);
   }
 
   #mayBeKept({ miss, sent: { resolved }, isSolitary }: Pass, response: OriginResponse): boolean {

@@ -37,6 +37,30 @@ it('gives guests no header from the 304 of a member', async () => {
   expect((await get()).headers.get('x-token')).toBeNull();
 });
 
+it("neither repeats nor stores a member's revalidation that a newer page has overtaken", async () => {
+  const overtaken = Promise.withResolvers<ServerResponse>();
+  const fields = { 'cache-control': 'max-age=60', vary: 'cookie' };
+  let requests = 0;
+  const { get, under } = await begin(
+    (_, response) => {
+      if (++requests === 2) return overtaken.resolve(response);
+      const text = requests === 1 ? 'old' : 'new';
+      response.writeHead(200, { ...fields, etag: `"${text}"` }).end(text);
+    },
+    '',
+    { options: { collapseTimeoutMs: 50 } },
+  );
+  const visit = async () => (await get({ cookie: 'session=1' })).text;
+  await visit();
+  under.demand.push(61_000);
+  const slow = visit();
+  const held = await overtaken.promise;
+  expect(await visit()).toBe('new');
+  held.writeHead(304, { ...fields, etag: '"old"' }).end();
+  expect([await slow, requests]).toEqual(['old', 3]);
+  expect(await visit()).toBe('new');
+});
+
 it('does not mix the public and the private version of a file with one ETag', async () => {
   const size = 12 << 20;
   const { get } = await begin(({ headers }, response) => {

@@ -4,8 +4,12 @@ import { type Outcome, runScenario } from './scenario.ts';
 
 /** Together, these use all of `FEATURES`. `npm run test:release` adds fresh seeds. */
 const USUAL_SEEDS = [4, 6, 8, 3];
-/** A peer holds the slice of a small read, but `verify = "origin"` forbids taking it. */
-const FAILED_ONCE = [1798663811];
+const FAILED_ONCE = [
+  // A peer holds the slice of a small read, but `verify = "origin"` forbids taking it.
+  1798663811,
+  // The rules change while a client revalidates its own variant.
+  894277321,
+];
 const SEEDS = [...USUAL_SEEDS, ...FAILED_ONCE];
 const FEATURES = [
   'shielded requests',
