@@ -3,6 +3,7 @@ import { ARRIVAL_ID, EXCHANGE_ID } from '../../history.ts';
 import { isSafe } from '../../oracle/http.ts';
 import { isResumable, isUnchanged, representationOf } from '../application.ts';
 import type { Arrival, Exchange, Representation } from '../record.ts';
+import { writesOf } from '../state.ts';
 import { type Case, SLACK_MS, wouldFailDirectly } from './case.ts';
 import { isError } from './failures.ts';
 import {
@@ -196,6 +197,11 @@ function lockout(
   if (arrivals.some((one) => one.whole.member && isStorable(one) && validators.includes(validatorOf(one))))
     return undefined;
   const keptMs = REFRESHED_LIFETIMES * (Math.max(...sources.map(lifetimeMs)) + page.thinkMs) + SLACK_MS;
+  // Presage fetches a purged page again as a guest.
+  const purges = [...recording.purges.filter((one) => one.page === page), ...writesOf(recording, page)];
+  const followsPurge = ({ at, request }: Arrival) =>
+    !request.headers[EXCHANGE_ID] && purges.some((purge) => purge.at < at && startedAt < purge.at + keptMs);
+  if (sources.some(followsPurge)) return undefined;
   const hasGuests = others.some(
     (other) =>
       other.endedAt + keptMs > startedAt &&
