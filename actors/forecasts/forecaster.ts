@@ -263,8 +263,9 @@ class Forecaster implements Behavior<Message> {
     }
   }
 
-  stop(): Promise<void> {
-    return this.#archive.save(this.#planner);
+  async stop(): Promise<void> {
+    await this.#planner.cancelForecast();
+    await this.#archive.save(this.#planner);
   }
 
   release(): Promise<void> {

@@ -1,5 +1,5 @@
 import { coded, PresageError } from '../../protocol/core/errors.ts';
-import { untilTick } from '../../protocol/core/ports/waiting.ts';
+import { atMost, untilTick } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import type { ActorContext, ActorRef, ActorReply, Behavior, CreateBehavior, MailboxPolicy } from './actor.ts';
 import { type Envelope, Mailbox } from './mailbox.ts';
@@ -244,17 +244,13 @@ export class Cell<M> implements ActorRef<M> {
   }
 
   async #within(work: Promise<void>, deadlineMs: number): Promise<void> {
-    let cancel: () => void = () => undefined;
-    const deadline = new Promise<'late'>((resolve) => {
-      cancel = this.#deps.clock.after(deadlineMs, () => resolve('late'));
-    });
-    const outcome = await Promise.race([
-      work.catch((error: unknown) => {
-        this.#deps.log.error('actor failed to stop', { actor: this.name, error: String(error) });
-      }),
-      deadline,
-    ]);
-    cancel();
-    if (outcome === 'late') this.#deps.log.warn('actor stop timed out', { actor: this.name, deadlineMs });
+    const { clock, log } = this.#deps;
+    const ended = work
+      .catch((error: unknown) =>
+        log.error('actor failed to stop', { actor: this.name, error: String(error) }),
+      )
+      .then(() => true);
+    if (!(await atMost(clock, deadlineMs, ended)))
+      log.warn('actor stop timed out', { actor: this.name, deadlineMs });
   }
 }

@@ -255,6 +255,7 @@ export class Planner {
       if (i % BATCH === 0) {
         this.#progress.pending = series.length - i;
         await this.#seams.yieldTurn?.();
+        if (this.#progress.pending === 0) return;
       }
       const history = read();
       if (history) forecasts.push(this.#outlook.forecast(history, request));
@@ -262,6 +263,11 @@ export class Planner {
     this.#progress.pending = 0;
     this.#progress.done += forecasts.length;
     this.#nextForecasts = forecasts;
+  }
+
+  /** Ends a `forecast` in progress without a result, so that other calls no longer take turns with it. */
+  cancelForecast(): void {
+    this.#progress.pending = 0;
   }
 
   /**

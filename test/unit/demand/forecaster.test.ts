@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import {
   createForecaster,
   type ForecasterMessage,
@@ -14,6 +14,7 @@ import type { Table } from '../../../protocol/core/ports/database.ts';
 import type { Summary } from '../../../protocol/demand/summary.ts';
 import { inProcess } from '../../support/in-process.ts';
 import { MAILBOX } from '../../support/mailbox.ts';
+import { steadyMinute } from '../../support/steady-demand.ts';
 import { CountingMetrics, StepClock, settled, silentLog } from '../../support/step-clock.ts';
 
 const EPOCH_MS = 10_000;
@@ -168,6 +169,29 @@ describe('Forecaster', () => {
     gate.reject(new Error('the thread has ended'));
     await settled();
     expect(metrics.counts.get('errors_total INTERNAL')).toBe(errors);
+  });
+
+  it('forecasts no further when it stops, and saves the whole history', async () => {
+    const files = 100;
+    const gate = Promise.withResolvers<void>();
+    const yieldTurn = vi.fn(() => gate.promise);
+    const rows = new Map<string, readonly unknown[]>();
+    const { actor, clock, status, system } = await forecaster({ yieldTurn, history: table(rows) });
+    for (let minute = 0; minute < 5; minute += 1) {
+      const from = clock.now();
+      await clock.advance(60_000);
+      actor.tell({ type: 'summary', summary: { ...steadyMinute(minute, files), from, to: clock.now() } });
+    }
+    actor.tell({ type: 'closed', epoch: 1 });
+    await clock.advance(3_000);
+    expect((await status()).forecasting.pending).toBeGreaterThan(files);
+    expect(rows.size).toBe(0);
+
+    await system.stop(1_000);
+    gate.resolve();
+    await settled();
+    expect(yieldTurn).toHaveBeenCalledOnce();
+    expect(rows.size).toBe(files);
   });
 
   it('restores its history after a restart', async () => {
