@@ -10,7 +10,7 @@ import { CONDITION_ENTRIES_MAX, RULES_LENGTH_MAX, RULES_MAX } from '../../protoc
 import { CHARTER_BYTES, HOSTS_MAX, NETWORKS_MAX } from '../../protocol/cluster/charter/size.ts';
 import { FULL_MESH } from '../../protocol/cluster/membership/topology.ts';
 import { ERRORS } from '../../protocol/core/errors.ts';
-import { LIMITS } from '../../protocol/core/ports/limits.ts';
+import { LIMITS, RETIRED_LIMITS } from '../../protocol/core/ports/limits.ts';
 import { METRICS } from '../../protocol/core/ports/metrics.ts';
 import { PROBLEMS } from '../../protocol/core/problems.ts';
 import { commandsPage } from './commands.ts';
@@ -258,6 +258,7 @@ function limitsPage(): string {
     '## Sites\n\nA charter or configuration file beyond these limits is refused, and the error names the limit.',
     table(['what', 'maximum'], ofSites),
     POPS_LIMITS,
+    `## Retired limits\n\nThese names stay in \`status --json\` and in the metrics, with 0 for all values: ${Object.keys(RETIRED_LIMITS).map(code).join(', ')}.`,
   );
 }
 

@@ -2,7 +2,7 @@ import { ServerResponse } from 'node:http';
 import { LRUCache } from 'lru-cache';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16, ResourceKey } from '../../../protocol/core/ids.ts';
-import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
+import { declareLimit, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { leftGarbage } from '../../platform/garbage.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
 import type { Sent } from '../cache/reply.ts';
@@ -24,7 +24,6 @@ export interface RelayOptions {
 }
 
 export const declareRelayLimits = (metrics: Metrics, { unsentBytes }: RelayOptions) => ({
-  backlog: declareLimit(metrics, 'thread.backlog', { max: BACKLOG_MAX }),
   unsent: declareLimit(metrics, 'thread.unsent', { max: unsentBytes }),
 });
 
@@ -46,7 +45,7 @@ export class Relay {
   readonly #delivery: Delivery;
   readonly #link: Link;
   readonly #metrics: Metrics;
-  readonly #limits: Record<'backlog' | 'unsent', Limit>;
+  readonly #limits: Record<'unsent', Limit>;
   readonly #connections = new WeakMap<object, ChannelStream>();
   readonly #pipelined = new Set<HttpResponse>();
   /** Complete HTTP/2 responses that wait for their client. Each has its own bytes, which quotas no longer count. */
@@ -92,7 +91,6 @@ export class Relay {
     if (verdict?.kind === 'admitted' && !begun) verdict.request.rate?.release();
     if (begun) this.#send({ message, response, connection: this.#connectionOf(message) }, begun);
     else if (isPipelined(response)) this.#awaitTurn(message, response);
-    else if (exceeds(this.#limits.backlog, this.#link.backlog)) this.#refuse(message, response);
     else this.#send({ message, response, connection: this.#connectionOf(message) });
   }
 

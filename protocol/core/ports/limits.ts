@@ -97,11 +97,6 @@ export const LIMITS = {
     '1,024',
     'Requests that wait for the processor to begin their fetch, once there have been some for 2 s. Further misses get 503, first those of the busiest networks.',
   ),
-  'thread.backlog': limit(
-    'count',
-    '8,192',
-    'Messages of one HTTP thread that wait for the main thread. Further requests that need it get 503.',
-  ),
   'thread.unsent': limit(
     'bytes',
     'a 32nd of `memory.total` for all threads',
@@ -321,6 +316,11 @@ export const LIMITS = {
     'Compressed names in all watched indexes, on disk. Further indexes are not compared.',
   ),
 } as const satisfies Readonly<Record<string, LimitSpec>>;
+
+/** Limits that a release had, with their units. They keep their rows in `status` and in the metrics, where all values are 0. */
+export const RETIRED_LIMITS: Readonly<Record<string, LimitSpec['unit']>> = {
+  'thread.backlog': 'count',
+};
 
 export type LimitName = keyof typeof LIMITS;
 

@@ -1,4 +1,5 @@
 import * as v from 'valibot';
+import { RETIRED_LIMITS } from '../../../../protocol/core/ports/limits.ts';
 import { bytes, span, table } from '../../../platform/terminal.ts';
 import { choice, count, number, text } from './fields.ts';
 
@@ -12,6 +13,11 @@ export const limitRow = v.object({
   rejected: count('How often the limit was enforced since the start'),
 });
 type LimitRow = v.InferOutput<typeof limitRow>;
+
+export const retiredLimitRows = (): LimitRow[] =>
+  Object.entries(RETIRED_LIMITS).map(([name, unit]) => ({ name, unit, max: 0, used: 0, rejected: 0 }));
+
+export const isInForce = ({ name }: LimitRow): boolean => !(name in RETIRED_LIMITS);
 
 const FORMATS = { count: String, bytes, ms: span, 'per second': (value: number) => `${value}/s` };
 

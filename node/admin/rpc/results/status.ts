@@ -20,7 +20,7 @@ import { drainLines, drainState } from './drain-state.ts';
 import { boolean, choice, count, instant, list, nullable, number, text } from './fields.ts';
 import { gainLines, gainResult } from './gain.ts';
 import { httpThreads, httpThreadsTable } from './http-threads.ts';
-import { limitRow, limitsTable, needsAttention } from './limits.ts';
+import { isInForce, limitRow, limitsTable, needsAttention } from './limits.ts';
 import { outageRows, outages } from './outages.ts';
 import { prefetchRows, prefetchUnset } from './prefetch.ts';
 import { unshared, unsharedLines } from './unshared.ts';
@@ -216,7 +216,7 @@ export function printStatus(found: Status, isVerbose = false): string {
   const errors = found.errors.map(({ code, count: times }) => [code, times]);
   const rows = [...servedRows(found), ...identityRows(found), ...activityRows(found)];
   const isDetail = (name: string) => DETAILS.has(name) || (found.mode === 'alone' && CLUSTER_ROWS.has(name));
-  const limits = isVerbose ? found.limits : found.limits.filter(needsAttention);
+  const limits = found.limits.filter(isVerbose ? isInForce : needsAttention);
   const heading = (text: string) => (found.cluster === null ? [''] : ['', printable(text)]);
   return [
     ...firstLines(found).map(printable),
