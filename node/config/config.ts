@@ -167,9 +167,11 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
   const nested = nest(values);
   const config = {
     ...nested,
-    http: isDefault({ entries }, 'http.staleIfError')
-      ? nested.http
-      : { ...nested.http, setsStaleIfError: true },
+    http: {
+      ...nested.http,
+      ...(!isDefault({ entries }, 'http.staleIfError') && { setsStaleIfError: true }),
+      ...(!isDefault({ entries }, 'http.originConnections') && { setsOriginConnections: true }),
+    },
     tables: hasTables ? { file, values: tables } : { file: undefined, values: {} },
   };
   const wrong = contradictions(config);

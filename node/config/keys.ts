@@ -203,8 +203,8 @@ export const KEYS = {
   ),
   'http.originConnections': key(
     KINDS.positive,
-    256,
-    'Maximum connections to one origin that fill the cache. One client network gets at most half.',
+    4096,
+    'Maximum connections to one origin that fill the cache. One client network gets at most half. The default is at most a quarter of the limit of open files.',
   ),
   'http.passConnections': key(
     KINDS.count,
@@ -521,7 +521,7 @@ type Section<Prefix extends string> = {
 export type Config = Section<''> & {
   readonly tables: CharterTables;
   /** A value that the operator has set reaches further than the default. */
-  readonly http: { readonly setsStaleIfError?: boolean };
+  readonly http: { readonly setsStaleIfError?: boolean; readonly setsOriginConnections?: boolean };
 };
 
 /** Names of the tables of a charter that a standalone PoP accepts in its own file. */

@@ -7,8 +7,10 @@ import { routesOf } from '../../protocol/sites/origins.ts';
 import type { Config } from '../config/config.ts';
 import { createOrigin } from '../http/origins/client.ts';
 import { OriginHealth } from '../http/origins/health.ts';
+import type { OriginOptions } from '../http/origins/options.ts';
 import type { OriginClient } from '../http/origins/origin.ts';
 import { Secrets, secretsDirectory } from '../http/origins/secrets.ts';
+import { openFilesLimit } from '../platform/open-files.ts';
 import type { OnClose } from './pop.ts';
 
 /** How long a skipped origin stays a problem without a further failure, real ms. A spare one gets no requests. */
@@ -31,6 +33,19 @@ export interface Origins {
   problems(sites: readonly Site[], name: string): Problem[];
 }
 
+/** Returns the limits that follow `http.originConnections`. Its default leaves half of the open files to clients and the store. */
+export function connectionLimits(
+  { originConnections, setsOriginConnections }: Config['http'],
+  openFiles = Number.POSITIVE_INFINITY,
+): Partial<OriginOptions> {
+  if (setsOriginConnections)
+    return { connections: originConnections, boundConnections: Math.ceil(originConnections / 2) };
+  return {
+    connections: Math.min(originConnections, Math.ceil(openFiles / 4)),
+    files: Math.ceil(openFiles / 2),
+  };
+}
+
 /** Opens the way to the origins. SIGHUP reloads their secrets. */
 export function openOrigins(config: Config, world: World, tracer: Tracer, onClose: OnClose): Origins {
   const { http } = config;
@@ -46,7 +61,7 @@ export function openOrigins(config: Config, world: World, tracer: Tracer, onClos
     bodyTimeoutMs: http.idleTimeout,
     keepAliveMs: http.originKeepAlive,
     maxAgeMs: http.originMaxAge,
-    connections: http.originConnections,
+    ...connectionLimits(http, openFilesLimit()),
     passConnections: http.passConnections,
   };
   const skipped = (origin: string): Problem[] => {

@@ -23,12 +23,11 @@ interface Entry {
 
 /**
  * Shares slots between networks. Waiting networks take turns, and each may hold only as many slots as remain free: half
- * if it is alone, a third if there are two. So slow requests of one network leave room for a newcomer. The same rule
- * shares the places in the queue (dynamic thresholds, Choudhury and Hahne 1998).
+ * if it is alone, a third if there are two. So slow requests of one network leave room for a newcomer (dynamic
+ * thresholds, Choudhury and Hahne 1998). Any number of claims may wait.
  */
 export class FairQueue {
   readonly #slots: number;
-  readonly #places: number;
   readonly #shared: SharedSlots | undefined;
   readonly #held = new Map<string, number>();
   /** Waiting entries by network, in the order of their turns. */
@@ -36,10 +35,9 @@ export class FairQueue {
   #active = 0;
   #waiting = 0;
 
-  constructor(slots: number, places: number, shared?: SharedSlots) {
+  constructor(slots: number, shared?: SharedSlots) {
     this.#shared = shared;
     this.#slots = slots;
-    this.#places = places;
   }
 
   get active(): number {
@@ -56,10 +54,13 @@ export class FairQueue {
     return (this.#held.get(network) ?? 0) < this.#slots - this.#active - elsewhere;
   }
 
-  /** Calls `granted` when the claim gets a slot, possibly immediately. Returns `undefined` if it may not wait. */
-  claim(network: string, granted: () => void): SlotClaim | undefined {
-    const hasPlace = (this.#lines.get(network)?.size ?? 0) < this.#places - this.#waiting;
-    if (!hasPlace && !this.hasSlotFor(network)) return undefined;
+  /** Returns a slot, or `undefined` if the network would have to wait. */
+  take(network: string): SlotClaim | undefined {
+    return this.hasSlotFor(network) ? this.claim(network, () => undefined) : undefined;
+  }
+
+  /** Calls `granted` when the claim gets a slot, possibly immediately. */
+  claim(network: string, granted: () => void): SlotClaim {
     const entry: Entry = { granted, lines: new Set(), holder: undefined };
     this.#enter(entry, network);
     return {

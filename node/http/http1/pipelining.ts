@@ -9,7 +9,7 @@ import { QueuedResponse } from './queued-response.ts';
 const AHEAD_MAX = { connection: 32, thread: 128 };
 
 /** Returns the places for the pipelines of one thread. Each holds back at most one piece of a body. */
-export const pipelinePlaces = (): FairQueue => new FairQueue(AHEAD_MAX.thread, 0);
+export const pipelinePlaces = (): FairQueue => new FairQueue(AHEAD_MAX.thread);
 
 /** The responses of one connection that wait for an earlier one. */
 export class Pipeline {
@@ -36,7 +36,7 @@ export class Pipeline {
   add(target: string, direct: HttpResponse): QueuedResponse | undefined {
     if (this.#queue.length >= AHEAD_MAX.connection || this.#queue.some((queued) => queued.target === target))
       return undefined;
-    const place = this.#places.claim(this.#network, () => undefined);
+    const place = this.#places.take(this.#network);
     if (!place) return undefined;
     const response = new QueuedResponse(direct);
     this.#queue.push({ target, response, release: place.release });

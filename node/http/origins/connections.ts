@@ -24,6 +24,7 @@ const POOLS_MAX = 2_048;
 type Deps = Pick<World, 'clock' | 'log' | 'metrics'>;
 
 interface OriginPool {
+  readonly key: string;
   readonly pool: Http1Pool;
   readonly grpc: GrpcSessions;
   readonly queue: FairQueue;
@@ -35,12 +36,15 @@ export class ServerConnections {
   readonly #options: OriginOptions;
   readonly #deps: Deps;
   readonly #pools = new BoundedMap<string, OriginPool>(POOLS_MAX);
-  readonly #limits: Readonly<Record<'connections' | 'passes' | 'queue' | 'wait' | 'bound', Limit>>;
+  readonly #limits: Readonly<Record<'connections' | 'passes' | 'wait' | 'bound', Limit>>;
+  /** Shares the open files between the servers, so that a few that hang cannot use them up. */
+  readonly #files: FairQueue;
   #shared = UNSHARED;
 
   constructor(options: OriginOptions, deps: Deps) {
     this.#options = options;
     this.#deps = deps;
+    this.#files = new FairQueue(options.files);
     const busiest = (use: (pool: OriginPool) => number) => () => highest(this.#pools.values(), use);
     this.#limits = {
       connections: declareLimit(deps.metrics, 'origin.connections', {
@@ -51,13 +55,9 @@ export class ServerConnections {
         max: options.passConnections || options.connections,
         used: busiest(({ passes }) => passes.active),
       }),
-      queue: declareLimit(deps.metrics, 'origin.queue', {
-        max: options.queue,
-        used: busiest(({ queue, passes }) => Math.max(queue.waiting, passes.waiting)),
-      }),
-      wait: declareLimit(deps.metrics, 'origin.wait', { max: options.responseTimeoutMs }),
+      wait: declareLimit(deps.metrics, 'origin.wait', { max: options.passTimeoutMs }),
       bound: declareLimit(deps.metrics, 'origin.bound', {
-        max: Math.ceil(options.connections / 2),
+        max: options.boundConnections,
         used: () => highest(this.#pools.values(), ({ pool }) => pool.bound.size),
       }),
     };
@@ -75,16 +75,38 @@ export class ServerConnections {
   readonly fetch: Send = async (request) => {
     const pool = this.#poolOf(request.server);
     if (request.isGrpc) return this.#attempt(pool, request);
-    const claim = this.#claim(this.#hasOwnLimit(request) ? pool.passes : pool.queue, request);
-    return this.#occupy(pool, request, claim instanceof Promise ? await claim : claim);
+    if (request.signal?.aborted) throw new PresageError('CANCELLED');
+    const { network = OWN_NETWORK, queued } = request;
+    const hasOwnLimit = this.#hasOwnLimit(request);
+    const queue = hasOwnLimit ? pool.passes : pool.queue;
+    const slot = queue.take(network) ?? (await this.#wait(queue, network, request, queued));
+    if (hasOwnLimit) return this.#occupy(pool, request, slot.release);
+    let file: SlotClaim | undefined;
+    const release = () => {
+      file?.release();
+      slot.release();
+    };
+    try {
+      file = this.#files.take(pool.key) ?? (await this.#wait(this.#files, pool.key, request));
+    } catch (error) {
+      release();
+      throw error;
+    }
+    return this.#occupy(pool, request, release);
   };
+
+  /** Returns the maximum wait for a connection, and again for the response head, real ms. */
+  #timeoutOf({ settings, isDispensable }: Attempt): number {
+    const { responseTimeoutMs, passTimeoutMs } = this.#options;
+    return settings.originTimeout ?? (isDispensable ? responseTimeoutMs : passTimeoutMs);
+  }
 
   #hasOwnLimit({ isPassed }: OriginRequest): boolean {
     return isPassed === true && this.#options.passConnections > 0;
   }
 
   /** Sends a request, and releases its claim when the connection is free again. */
-  #occupy(pool: OriginPool, request: Attempt, { release }: SlotClaim): Promise<OriginResponse> {
+  #occupy(pool: OriginPool, request: Attempt, release: () => void): Promise<OriginResponse> {
     const { clock, metrics } = this.#deps;
     const startedAt = clock.monotonic();
     const observe = () => metrics.observe('origin_response_seconds', (clock.monotonic() - startedAt) / 1000);
@@ -106,22 +128,21 @@ export class ServerConnections {
     );
   }
 
-  /** Returns a promise if the request must wait for a connection. Throws `ORIGIN_BUSY` or `CANCELLED`. */
-  #claim(queue: FairQueue, request: OriginRequest): SlotClaim | Promise<SlotClaim> {
-    const { network = OWN_NETWORK, signal } = request;
+  /** Waits for a slot in the line with this name. Throws `ORIGIN_BUSY` or `CANCELLED`. */
+  async #wait(
+    queue: FairQueue,
+    name: string,
+    request: Attempt,
+    queued?: Attempt['queued'],
+  ): Promise<SlotClaim> {
+    const { signal } = request;
     if (signal?.aborted) throw new PresageError('CANCELLED');
-    return (queue.hasSlotFor(network) && queue.claim(network, ignore)) || this.#wait(queue, request);
-  }
-
-  async #wait(queue: FairQueue, request: OriginRequest): Promise<SlotClaim> {
-    const { network = OWN_NETWORK, signal, queued } = request;
     const { promise: granted, resolve, reject } = Promise.withResolvers<void>();
-    const claim = queue.claim(network, resolve);
-    if (!claim) throw busy(this.#limits.queue);
+    const claim = queue.claim(name, resolve);
     const { connections, passes, wait } = this.#limits;
     (this.#hasOwnLimit(request) ? passes : connections).reject();
     const queuedAt = this.#deps.clock.monotonic();
-    const cancelDeadline = this.#deps.clock.after(wait.max, () => reject(busy(wait)));
+    const cancelDeadline = this.#deps.clock.after(this.#timeoutOf(request), () => reject(busy(wait)));
     const leave = () => reject(new PresageError('CANCELLED'));
     signal?.addEventListener('abort', leave);
     try {
@@ -149,11 +170,9 @@ export class ServerConnections {
 
   async #attempt(pool: OriginPool, request: Attempt): Promise<OriginResponse> {
     const { clock } = this.#deps;
-    const { responseTimeoutMs, passTimeoutMs } = this.#options;
     const requestedAt = clock.now();
     const flat: string[] = ['host', request.host];
     for (const field of request.headers) flat.push(field[0], field[1]);
-    const { settings, isDispensable } = request;
     const call = {
       method: request.method,
       path: request.path,
@@ -162,7 +181,7 @@ export class ServerConnections {
       signal: request.signal ?? null,
       upgrade: request.upgrade,
       signIn: request.signIn,
-      headersTimeout: settings.originTimeout ?? (isDispensable ? responseTimeoutMs : passTimeoutMs),
+      headersTimeout: this.#timeoutOf(request),
       isForStore: request.fills !== undefined,
       onInfo: request.interim && forwardInterim(request.interim, request.body !== undefined),
     };
@@ -218,11 +237,12 @@ export class ServerConnections {
     if (known) return known;
     const dialer = new OriginDialer(server, this.#options.connectTimeoutMs);
     const queueOf = (name: string, slots: number) =>
-      new FairQueue(slots, this.#options.queue, {
+      new FairQueue(slots, {
         add: (change) => this.#shared.add(name, change),
         elsewhere: () => this.#shared.elsewhere(name),
       });
     const created: OriginPool = {
+      key,
       pool: new Http1Pool(dialer, this.#options, this.#deps.clock, this.#limits.bound),
       grpc: new GrpcSessions(dialer, this.#options),
       queue: queueOf(key, this.#options.connections),

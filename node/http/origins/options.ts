@@ -5,22 +5,25 @@ export interface OriginOptions extends Lifetimes {
   readonly connections: number;
   /** The same for passed requests, which may be long polls. With 0, they count among `connections`. */
   readonly passConnections: number;
-  /** Maximum number of queued requests per origin. Further requests throw `ORIGIN_BUSY`. */
-  readonly queue: number;
+  /** The open files that `connections` may take for all origins together. One origin gets at most half. */
+  readonly files: number;
+  /** Maximum number of idle connections per origin that belong to a sign-in. */
+  readonly boundConnections: number;
   /** Maximum time for DNS, TCP and TLS together, real ms. */
   readonly connectTimeoutMs: number;
-  /** Maximum wait for a free connection, and again for the response head of a dispensable request, real ms. */
+  /** Maximum wait of a dispensable request for a free connection, and again for the response head, real ms. */
   readonly responseTimeoutMs: number;
-  /** Maximum wait for the response head of any other request, real ms. */
+  /** The same for any other request, real ms. */
   readonly passTimeoutMs: number;
   /** Maximum pause within a body, real ms. */
   readonly bodyTimeoutMs: number;
 }
 
 export const ORIGIN_DEFAULTS: OriginOptions = {
-  connections: 256,
+  connections: 4_096,
   passConnections: 0,
-  queue: 4096,
+  files: Number.POSITIVE_INFINITY,
+  boundConnections: 128,
   connectTimeoutMs: 5_000,
   responseTimeoutMs: 15_000,
   passTimeoutMs: 60_000,

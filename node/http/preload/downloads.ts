@@ -38,7 +38,7 @@ const STANDS_MS: Partial<Record<FailureReason, number>> = {
 /** Returns a function that creates the downloads of a preload. All preloads take turns. */
 export function preloadDownloads(parts: PreloadParts): (preload: Preload, signal: AbortSignal) => Downloads {
   // A single preload gets half of the slots.
-  const turns = new FairQueue(2 * CONCURRENT_FILES, Number.POSITIVE_INFINITY);
+  const turns = new FairQueue(2 * CONCURRENT_FILES);
   return (preload, signal) => new PreloadDownloads(parts, preload, signal, turns);
 }
 

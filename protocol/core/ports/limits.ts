@@ -145,22 +145,21 @@ export const LIMITS = {
   'origin.connections': limit(
     'count',
     '`http.originConnections`',
-    'Requests in flight at one origin. A client network may have as many as remain free, so at most half. Further ones are queued.',
+    'Requests in flight at one origin. A client network may have as many as remain free, so at most half. Further ones wait, and networks take turns.',
   ),
-  'origin.queue': limit(
-    'count',
-    '4,096',
-    'Queued requests for one origin, shared like its connections. Networks take turns. Further requests get 503.',
+  'origin.wait': limit(
+    'ms',
+    'as long as for the response',
+    'Wait for a connection to an origin. The request then gets 503.',
   ),
-  'origin.wait': limit('ms', '`http.originTimeout`', 'Time in that queue. The request then gets 503.'),
   'origin.bound': limit(
     'count',
-    'half of `http.originConnections`',
+    '128, or half of `http.originConnections` if that is set',
     'Idle connections to one origin that belong to clients with NTLM or Negotiate. The network with the most loses its oldest, whose client signs in again.',
   ),
   'origin.paused': limit(
     'count',
-    'a quarter of `http.originConnections`',
+    '64, or a quarter of `http.originConnections` if that is set',
     'Origin connections that stay open, but idle, while a slow client reads a large cacheable file. One client network gets at most half. Further downloads continue with range requests.',
   ),
   'store.backlog': limit(
@@ -319,6 +318,7 @@ export const LIMITS = {
 
 /** Limits that a release had, with their units. They keep their rows in `status` and in the metrics, where all values are 0. */
 export const RETIRED_LIMITS: Readonly<Record<string, LimitSpec['unit']>> = {
+  'origin.queue': 'count',
   'thread.backlog': 'count',
 };
 

@@ -140,13 +140,8 @@ describe.runIf(hasLoopbackNetwork())('Abandoned requests', () => {
 
 describe.runIf(hasLoopbackNetwork())('Origin queue', () => {
   it('serves another network while one has filled its share', async () => {
-    await begin({ originOptions: { connections: 4, queue: 4 } });
+    await begin({ originOptions: { connections: 4 } });
     await occupy(4);
-    expect(await get('/a', HOSTILE)).toMatchObject({
-      status: 503,
-      retry: '1',
-      body: expect.stringContaining('ORIGIN_BUSY'),
-    });
     expect((await get('/a')).status).toBe(200);
   });
 
@@ -158,8 +153,31 @@ describe.runIf(hasLoopbackNetwork())('Origin queue', () => {
     expect((await get('/a')).cache).toContain('collapsed');
   });
 
+  it('lets a request wait for a connection as long as for the response', async () => {
+    await begin({ originOptions: { connections: 1, responseTimeoutMs: 1 } });
+    await occupy(1);
+    const waiting = get('/a');
+    await eventually(() => rejected('origin.connections')).toBe(1);
+    for (const response of open) response.end();
+    expect((await waiting).status).toBe(200);
+  });
+
+  it('sends a visitor’s request while hundreds of others wait for slow pages', async () => {
+    await begin({ options: { quotas: { ...QUOTAS, requests: 1_000 } } });
+    await occupy(300);
+    expect([open.size, (await get('/a', HOSTILE)).status]).toEqual([300, 200]);
+  });
+
+  it('keeps the fills of all origins within their open files', async () => {
+    await begin({ originOptions: { files: 4 } });
+    await occupy(3);
+    expect(open.size).toBe(2);
+    for (const response of open) response.end();
+    await eventually(() => origin.seen.length).toBe(3);
+  });
+
   it('rejects a request at its deadline', async () => {
-    await begin({ originOptions: { connections: 1, responseTimeoutMs: 1_000 } });
+    await begin({ originOptions: { connections: 1, passTimeoutMs: 1_000 } });
     attack(head('/large'));
     await eventually(() => open.size).toBe(1);
     expect([(await get('/a')).status, rejected('origin.wait')]).toEqual([503, 1]);

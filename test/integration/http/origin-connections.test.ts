@@ -10,6 +10,8 @@ import { text } from 'node:stream/consumers';
 import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { loadConfig } from '../../../node/config/config.ts';
+import { connectionLimits } from '../../../node/daemon/origins.ts';
+import { edgeOptions } from '../../../node/http/cache/context.ts';
 import { createOrigin } from '../../../node/http/origins/client.ts';
 import type { OriginOptions } from '../../../node/http/origins/options.ts';
 import type { OriginRequest } from '../../../node/http/origins/origin.ts';
@@ -349,6 +351,18 @@ describe.each(KINDS)('The address of the origin for %s', (_, kind) => {
       expect(await clientOf(`https://origin.test:${port}`)(kind)).toBe('ORIGIN_TLS');
     },
   );
+});
+
+describe('The limit of connections to an origin', () => {
+  it.each([
+    [{}, 1_048_576, { connections: 4_096, files: 524_288 }, 256],
+    [{}, 1_024, { connections: 256, files: 512 }, 256],
+    [{ 'http-origin-connections': '1000' }, 1_024, { connections: 1_000, boundConnections: 500 }, 1_000],
+  ])('follows the flags %o and %i open files', (flags, files, limits, assumed) => {
+    const config = loadConfig({ flags });
+    expect(connectionLimits(config.http, files)).toEqual(limits);
+    expect(edgeOptions(config, 'pop').originConnections).toBe(assumed);
+  });
 });
 
 describe('Timeouts towards the origin', () => {

@@ -11,16 +11,17 @@ function claimed(queue: FairQueue, networks: string) {
 
 describe('FairQueue', () => {
   it('leaves slots for other networks', () => {
-    expect(claimed(new FairQueue(4, 100), 'aaaabc').granted).toEqual([0, 1, 4, 5]);
+    expect(claimed(new FairQueue(4), 'aaaabc').granted).toEqual([0, 1, 4, 5]);
   });
 
-  it('leaves places in the queue for other networks', () => {
-    const { claims } = claimed(new FairQueue(1, 4), 'aaaaab');
-    expect(claims.map(Boolean)).toEqual([true, true, true, false, false, true]);
+  it('serves every claim of one network, however many wait', () => {
+    const { granted, claims } = claimed(new FairQueue(4), 'a'.repeat(10_000));
+    for (const at of granted) claims[at]?.release();
+    expect(granted).toHaveLength(10_000);
   });
 
   it('serves waiting networks in turn', () => {
-    const { granted, claims } = claimed(new FairQueue(1, 100), 'aaaabb');
+    const { granted, claims } = claimed(new FairQueue(1), 'aaaabb');
     for (const at of granted) claims[at]?.release();
     expect(granted).toEqual([0, 1, 4, 2, 5, 3]);
   });
@@ -33,7 +34,7 @@ describe('FairQueue', () => {
         fc.array(network, { minLength: 20 }),
         fc.array(step, { minLength: 20 }),
         (networks, steps) => {
-          const queue = new FairQueue(4, 12);
+          const queue = new FairQueue(4);
           const { granted, claims } = claimed(queue, networks.join(''));
           for (const [at, other] of steps) {
             if (other) claims[at]?.share(other);

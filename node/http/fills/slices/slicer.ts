@@ -83,7 +83,7 @@ export class Slicer {
   constructor(context: EdgeContext) {
     const max = Math.ceil(context.options.originConnections / 4);
     this.#context = context;
-    this.#paused = new FairQueue(max, 0);
+    this.#paused = new FairQueue(max);
     this.#pausedLimit = declareLimit(context.deps.metrics, 'origin.paused', {
       max,
       used: () => this.#paused.active,
@@ -286,7 +286,7 @@ export class Slicer {
         ? !owner?.aborted
         : requester.signal !== undefined && ms < options.clientTimeoutMs;
       if (!isAwaited || isPersonal) return isAwaited;
-      place ??= this.#paused.claim(requester.network, () => undefined);
+      place ??= this.#paused.take(requester.network);
       if (!place) this.#pausedLimit.reject();
       return place !== undefined;
     };

@@ -142,7 +142,7 @@ const status: Result<'status'> = {
   audits: [],
   httpThreads: [{ running: true, connections: 12, hits: 900, relayed: 100, restarts: 0, busy: 0.25 }],
   residentBytes: 120 << 20,
-  limits: [{ name: 'origin.queue', unit: 'count', max: 4096, used: 12, rejected: 3 }],
+  limits: [{ name: 'origin.connections', unit: 'count', max: 4096, used: 12, rejected: 3 }],
   errors: [{ code: 'ORIGIN_TIMEOUT', count: 4 }],
 };
 

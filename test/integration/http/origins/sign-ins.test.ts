@@ -183,7 +183,7 @@ describe('Connections that have carried NTLM or Negotiate', () => {
 
   it('are limited at the cost of the network that has the most', async () => {
     const { handler, users } = ntlmOrigin();
-    const send = clientOf((await server(handler)).url, { connections: 6 });
+    const send = clientOf((await server(handler)).url, { boundConnections: 3 });
     for (const id of ['a1', 'b1', 'b2', 'b3', 'b4']) {
       const signIn = { id, network: id.charAt(0), lasts: true, ended: new AbortController().signal };
       for (const token of ['hello', id])
