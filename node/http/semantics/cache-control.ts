@@ -3,6 +3,7 @@ import { attempt } from '../../../protocol/core/attempt.ts';
 import { memoized } from '../../../protocol/core/memoized.ts';
 import { Directives } from './directives.ts';
 import { type Fields, firstOf, linesOf, membersOf } from './fields.ts';
+import { lifetimeByExpires } from './freshness.ts';
 
 /** Directives whose value is a number of seconds. */
 const SECONDS = new Set(['max-age', 's-maxage', 'stale-while-revalidate', 'stale-if-error']);
@@ -40,22 +41,27 @@ export function cacheControlOf(headers: Fields): CacheControl {
 
 /**
  * Whether Cache-Control itself gives shared caches a lifetime, and says that the response is for all. A targeted field
- * cannot say that of the response to a token, because a web server may add it to all responses.
+ * cannot say that of the response to a token, because a web server may add it to all responses. For the same reason, no
+ * single line may state a lifetime of zero, even if another one overrides it. `now`, Unix ms, replaces a missing Date.
  */
-export function isDeclaredPublic(headers: Fields): boolean {
+export function isDeclaredPublic(headers: Fields, now: number): boolean {
   const directives = directivesIn(linesOf(headers, 'cache-control').join(', '));
   const seconds =
     directives.seconds('s-maxage') ?? (directives.has('public') && directives.seconds('max-age'));
   const isProhibited =
     directives.has('no-store') || directives.unqualified('no-cache') || directives.unqualified('private');
-  return typeof seconds === 'number' && seconds > 0 && !isProhibited;
+  if (typeof seconds !== 'number' || seconds === 0 || isProhibited) return false;
+  return (
+    lifetimeByExpires(headers, now) !== 0 &&
+    !headers.some(([name, value]) => OTHER_CACHE_CONTROL.test(name) && directivesIn(value).lifetime === 0)
+  );
 }
 
 /** Returns what an application forbids any CDN or proxy to do. It was written for the one that Presage has replaced. */
 function prohibitionsIn(headers: Fields): string[] {
   const found: string[] = [];
   for (const [name, value] of headers) {
-    if (name === 'x-accel-expires' && value === '0') found.push('no-store', 'no-cache');
+    if (name === 'x-accel-expires' && /^@?0+$/.test(value)) found.push('no-store', 'no-cache');
     else if (name !== 'cache-control' && name.endsWith('-control') && OF_VENDOR.test(name))
       found.push(...(value.match(PROHIBITION) ?? []));
   }
@@ -99,7 +105,8 @@ function targetedMembers(lines: readonly string[]): string[] | undefined {
     else if (typeof value === 'string' && (name === 'private' || name === 'no-cache'))
       members.push(`${name}="${value.replace(/["\\]/g, '')}"`);
   }
-  return members;
+  // A dictionary keeps only the last of repeated members, which would hide a conflict of lifetimes.
+  return directivesIn(lines.join(', ')).unqualified('no-cache') ? [...members, 'no-cache'] : members;
 }
 
 /** Parses Surrogate-Control (W3C Edge Architecture 1.0). Returns `undefined` if it has no caching directive. */

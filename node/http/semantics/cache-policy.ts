@@ -166,7 +166,7 @@ export function cachePolicyOf(response: ResponseHead, given: PolicySettings, now
     hasRuledIfError: rule.staleIfError !== undefined,
     names: names === '*' ? [] : names,
     omit: rule.sharesCookies && !ignoresCookie ? named : [...named, 'set-cookie'],
-    allowsAuthorization: isPublic && hasLifetime && isDeclaredPublic(headers),
+    allowsAuthorization: isPublic && hasLifetime && isDeclaredPublic(headers, now),
     refusal,
   };
 }

@@ -9,7 +9,8 @@ export const INVALID = Symbol('invalid');
 /**
  * The directives of a Cache-Control field (RFC 9111 §5.2). Names are case-insensitive, and malformed members are
  * ignored unless they forbid reuse. The first of repeated directives wins, except for `private` and `no-cache`, which are
- * merged.
+ * merged. A lifetime that is given both as zero and as more is zero, and counts as `no-cache`: a web server often adds its
+ * own directives to all responses, and only the application knows which are personal.
  */
 export class Directives {
   readonly #values = new Map<string, string | undefined>();
@@ -23,6 +24,8 @@ export class Directives {
       const argument = token ?? quoted?.replace(/\\(.)/gs, '$1');
       const value = QUALIFIED.has(name) && !argument?.trim() ? undefined : argument;
       const known = this.#values.has(name);
+      if (known && LIFETIMES.has(name) && isPositive(value) !== isPositive(this.#values.get(name)))
+        this.#values.set(name, '0').set('no-cache', undefined);
       // An unqualified `private` or `no-cache` overrides a qualified one, in either order.
       if (!known || (value === undefined && this.#values.get(name) !== undefined && QUALIFIED.has(name)))
         this.#values.set(name, value);
@@ -57,16 +60,26 @@ export class Directives {
     if (value === undefined || !DIGITS.test(value)) return INVALID;
     return Math.min(Number(value), DELTA_MAX);
   }
+
+  /** The lifetime for a shared cache, seconds: `undefined` if none is stated, 0 if it is malformed. */
+  get lifetime(): number | undefined {
+    const seconds = this.seconds('s-maxage') ?? this.seconds('max-age');
+    return seconds === INVALID ? 0 : seconds;
+  }
 }
 
 /** Reduces a malformed member, such as `no-store; max-age=60`, to the prohibitions in it. */
 function repaired(member: string): readonly string[] {
-  return DIRECTIVE.test(member) ? [member] : (member.match(PROHIBITIONS) ?? []);
+  if (DIRECTIVE.test(member)) return [member];
+  return [...member.matchAll(PROHIBITIONS)].map(([all, lifetime]) => (lifetime ? `${lifetime}=0` : all));
 }
+
+const isPositive = (value = ''): boolean => DIGITS.test(value) && Number(value) > 0;
 
 const DIRECTIVE =
   /^([!#$%&'*+.^_`|~0-9A-Za-z-]+)(?:=(?:([!#$%&'*+.^_`|~0-9A-Za-z-]+)|"((?:[^"\\]|\\.)*)"))?$/s;
 const PROHIBITIONS =
-  /(?<![\w-])(?:private|no-store|no-cache|must-revalidate|(?:s-maxage|max-age)=0)(?![\w-])/gi;
+  /(?<![\w-])(?:private|no-store|no-cache|must-revalidate|(s-maxage|max-age)\s*=\s*["']?(?:0+|-\d+))(?![\w-])/gi;
 const DIGITS = /^\d+$/;
+const LIFETIMES = new Set(['s-maxage', 'max-age']);
 const QUALIFIED = new Set(['private', 'no-cache']);
