@@ -6,6 +6,7 @@ import {
 } from '../cluster/charter/rule.ts';
 import { BoundedMap } from '../core/bounded-map.ts';
 import { addressBytes, networkSet } from '../core/networks.ts';
+import { cookiesIn } from './cookies.ts';
 import {
   covers,
   decoded,
@@ -92,14 +93,7 @@ function cookiesOf({ raw }: RuledRequest): Pair[] {
   const cookies: Pair[] = [];
   for (let at = 0; at + 1 < raw.length; at += 2) {
     if (!isNamed(raw[at]!, 'cookie')) continue;
-    // This runs for most hits on pages, and `split` takes twice as long.
-    const line = raw[at + 1]!;
-    for (let start = 0, end = 0; start < line.length; start = end + 1) {
-      end = line.indexOf(';', start);
-      if (end < 0) end = line.length;
-      const cookie = pairOf(line.slice(start, end));
-      if (cookie[0] !== '' || cookie[1] !== '') cookies.push(cookie);
-    }
+    for (const cookie of cookiesIn(raw[at + 1]!)) if (cookie !== '=') cookies.push(pairOf(cookie));
   }
   return cookies;
 }

@@ -1,6 +1,7 @@
 import type { Site } from '../cluster/charter/charter.ts';
 import type { Rule } from '../cluster/charter/rule.ts';
 import { pairOf } from './conditions.ts';
+import { readingsOfCookie } from './cookies.ts';
 import { effectiveRulesOf, type RuledSite, rulesOf } from './effective-rules.ts';
 import type { Keying } from './key.ts';
 import { covers, listed, patternOf, urlPatternOf } from './patterns.ts';
@@ -42,13 +43,17 @@ export const queryRulesOf = (site: RuledSite): Rule[] =>
       : [];
   });
 
-/** Reduces a `Cookie` header to the cookies in `key.cookies`. Sorts them, so that any order gives the same variant. */
+/**
+ * Reduces a `Cookie` header to the cookies in `key.cookies`, and those whose value could hide one of them. Sorts them, so
+ * that any order gives the same variant.
+ */
 export function keptCookies(line: string, names: readonly string[]): string {
   const list = listed(names, patternOf);
+  const isKept = ([name]: readonly [string, string]) => name !== '' && covers(list, name);
   return line
     .split(';')
+    .filter((cookie) => readingsOfCookie(cookie).map(pairOf).some(isKept))
     .map(pairOf)
-    .filter(([name]) => name !== '' && covers(list, name))
     .sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0))
     .map(([name, value]) => `${name}=${value}`)
     .join('; ');

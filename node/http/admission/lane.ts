@@ -1,3 +1,4 @@
+import { cookiesIn } from '../../../protocol/sites/cookies.ts';
 import { FACTS } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 
@@ -31,11 +32,7 @@ export function laneOf(request: Classified): Lane {
 }
 
 /** Returns the names in a Cookie header. A value without a name has the empty one. */
-export function cookieNamesIn(line: string): string[] {
-  const names: string[] = [];
-  for (const cookie of line === '' ? [] : line.split(';'))
-    if (cookie.trim() !== '') names.push(cookie.slice(0, Math.max(0, cookie.indexOf('='))).trim());
-  return names;
-}
+export const cookieNamesIn = (line: string): string[] =>
+  cookiesIn(line).map((cookie) => cookie.slice(0, Math.max(0, cookie.indexOf('='))).trim());
 
 export const nameInSetCookie = (line: string): string => cookieNamesIn(line)[0] ?? '';

@@ -1,5 +1,6 @@
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import { isNamed, pairOf } from '../../../protocol/sites/conditions.ts';
+import { cookiesIn } from '../../../protocol/sites/cookies.ts';
 import { keptCookies } from '../../../protocol/sites/keying.ts';
 
 /** Returns header lines without those that `requestHeaders` replaces or removes. They must not select a variant. */
@@ -32,8 +33,7 @@ export function withJoinedCookies(raw: readonly string[]): readonly string[] {
 
 /** Returns the names of the cookies in header lines. */
 export const cookieNames = (raw: readonly string[]): string[] =>
-  cookieLineIn(raw)
-    .split(';')
+  cookiesIn(cookieLineIn(raw))
     .map((cookie) => pairOf(cookie)[0])
     .filter((name) => name !== '');
 

@@ -1,5 +1,6 @@
 import { isAnalyticsCookie } from '../../../protocol/sites/analytics-cookies.ts';
 import { pairOf } from '../../../protocol/sites/conditions.ts';
+import { cookiesIn } from '../../../protocol/sites/cookies.ts';
 import { cookieNamesIn } from '../admission/lane.ts';
 import { type Fields, firstOf, linesOf } from '../semantics/fields.ts';
 import { CREDENTIALS } from '../semantics/request-fields.ts';
@@ -36,7 +37,7 @@ export function renewsSession(
   if (sent.lane !== 'personal' && !carriesSession(sent)) return false;
   const cookies = linesOf(response, 'set-cookie').map((line) => pairOf(line.replace(/;.*/, '')));
   if (!sent.stripped) return cookies.length > 0;
-  const kept = new Map(firstOf(sent.headers, 'cookie')?.split(';').map(pairOf));
+  const kept = new Map(cookiesIn(firstOf(sent.headers, 'cookie') ?? '').map(pairOf));
   const isChanged = cookies.some(([name, value]) => kept.has(name) && kept.get(name) !== value);
   return isChanged && !cookies.some(([name]) => removed.includes(name));
 }

@@ -1,4 +1,4 @@
-import type { ServerResponse } from 'node:http';
+import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { expect, expectTypeOf, it, onTestFinished } from 'vitest';
 import type { LeavingRequest } from '../../../node/http/cache/cluster.ts';
 import type { AnonymousRequest, PersonalRequest, SharedRequest } from '../../../node/http/fills/fill.ts';
@@ -251,6 +251,65 @@ it.each([
     [],
   );
 });
+
+const ADDED = 'public, max-age=300';
+
+it.each<OutgoingHttpHeaders>([
+  ...['0', '00', '"0"', '-1', '0.0', ' 0', '0; x'].map((zero) => ({
+    'cache-control': `${ADDED}, max-age=${zero}`,
+  })),
+  { 'cache-control': [ADDED, 'max-age=0'] },
+  { 'cache-control': 'public, s-maxage=300, s-maxage=0' },
+  { 'cache-control': `${ADDED}, s-maxage=300, stale-while-revalidate=300, max-age=0` },
+  { 'cache-control': ['public, s-maxage=300', 'max-age=0'] },
+  { 'cache-control': ADDED, expires: '0' },
+  { 'cache-control': ADDED, expires: 'Thu, 19 Nov 1981 08:52:00 GMT' },
+  { 'cache-control': ADDED, 'x-accel-expires': '00' },
+  { 'cache-control': ADDED, 'cdn-cache-control': 'max-age=0, max-age=300' },
+  { 'cache-control': ADDED, 'surrogate-control': 'max-age=300, max-age=0' },
+  { 'cache-control': ADDED, 'cloudflare-cdn-cache-control': 'max-age=0' },
+])('gives guests no response to a token with the conflicting lifetimes of %j', async (fields) => {
+  const { get } = await begin(({ headers }, response) => {
+    response.writeHead(200, { etag: '"a"', ...fields }).end(headers.authorization ?? 'guest');
+  });
+  await get(TOKEN);
+  expect((await get()).text).toBe('guest');
+});
+
+const echoCookie: Handler = ({ headers }, response) =>
+  void response.writeHead(200, { 'cache-control': 'max-age=60' }).end(headers.cookie ?? 'guest');
+
+it.each([
+  '_ga=1, session=a',
+  '_ga=1,session=a',
+  '_ga=1 session=a',
+  '_ga=1, a',
+  '_ga_1,session=a',
+  '_ga=1,a:b =a',
+])('gives guests no response to the cookie %s', async (cookie) => {
+  const { get } = await begin(echoCookie);
+  expect([(await get({ cookie })).text, (await get()).text]).toEqual([cookie, 'guest']);
+});
+
+it.each(['_ga=1, _gid=2', '_ga=1,2', '__gads=ID=1:T=2'])(
+  'shares the response to the cookie %s',
+  async (cookie) => {
+    const { get } = await begin(echoCookie);
+    await get({ cookie });
+    expect((await get()).text).toBe(cookie);
+  },
+);
+
+it.each(['key.cookies = ["session"]', 'rules = [{ cookie = ["session"], bypass = true }]'])(
+  'finds a session after a comma under %s',
+  async (toml) => {
+    const { get } = await begin(echoCookie, toml);
+    await get();
+    for (const cookie of ['_ga=1, session=a', '_ga=1, session=b'])
+      expect((await get({ cookie })).text).toBe(cookie);
+    expect((await get()).text).toBe('guest');
+  },
+);
 
 it('has connections for fills and further members while members wait in a long poll', async () => {
   const held: ServerResponse[] = [];

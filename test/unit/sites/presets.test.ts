@@ -118,6 +118,7 @@ describe('Presets', () => {
 
   it('static passes on pages for any cookie that could be a login', () => {
     expect(treatmentOf('static', '/account', '_ga=1; who=ann')).toBe('bypass');
+    expect(treatmentOf('static', '/account', '_ga=1, who=ann')).toBe('bypass');
     expect(treatmentOf('static', '/account', '_ga=1; _ga_X=2')).toBe('1m');
     expect(treatmentOf('static', '/a.css', 'who=ann')).toBe('1h');
   });

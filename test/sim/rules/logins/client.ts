@@ -30,6 +30,8 @@ export class Client {
 
   /** Returns the request of a visit, without its condition. */
   requestOf({ method, form, headers, condition }: Visit): Request {
+    // The oracle does not know which neighbors of a keyed cookie stay with it.
+    const separator = this.#page.hasGateway && !this.#page.rule.key ? ', ' : '; ';
     const body = form && this.#credential(form);
     const range = headers.range ?? (condition === 'if-range' && this.#missingRange());
     return {
@@ -41,7 +43,7 @@ export class Client {
         accept: '*/*',
         'accept-language': this.#person.id % 3 === 0 ? 'de' : 'en',
         ...(this.#has('codings') && { 'accept-encoding': range ? 'identity' : 'gzip, br' }),
-        ...(this.#jar.size > 0 && { cookie: [...this.#jar].map((pair) => pair.join('=')).join('; ') }),
+        ...(this.#jar.size > 0 && { cookie: [...this.#jar].map((pair) => pair.join('=')).join(separator) }),
         ...(this.#has('token') && { authorization: `Bearer ${this.#credential('token')}` }),
         ...(this.#has('key') && { 'x-key': this.#credential('key') }),
         ...(this.#has('app') && { 'x-app': '7' }),

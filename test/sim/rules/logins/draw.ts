@@ -187,6 +187,9 @@ function drawPage(draws: SeededDraws, index: number): Page {
     // With `authorize`, the operator declares that all readers get the same file, so its slices may be fetched for any of them.
     personal: page.personal.filter((what) => what !== 'body' || !(authorize && page.hasRanges)),
     hasPicture: !isLarge && !authorize && !ignore && draws.chance(0.3),
+    hasGateway: draws.chance(0.3),
+    // A web server adds its own lifetime before that of the application.
+    ...(draws.chance(0.1) && { memberHeaders: { 'cache-control': 'public, max-age=600, max-age=0' } }),
   };
 }
 

@@ -65,6 +65,8 @@ export interface Page {
   /** The time at which all signed links expire, ms. */
   readonly linksExpireAt: number;
   readonly rule: PageRule;
+  /** Whether a gateway before the PoPs joins the cookies with commas. */
+  readonly hasGateway?: boolean;
   /** The name of the session cookie; `session` by default. */
   readonly sessionName?: string;
   /** The age at which a session is replaced by its next request, ms. */

@@ -48,7 +48,7 @@ export function sessionOwnerOf(
       one.at + GRACE_MS < now &&
       changesSession(one) &&
       one.request.headers.cookie
-        ?.split('; ')
+        ?.split(/[;,] /)
         .includes(`${sessionNameOf(page)}=${newSession(session.owner, session.since)}`),
   );
   return isForgotten || isReplaced ? undefined : session.owner;

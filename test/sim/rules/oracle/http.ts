@@ -13,7 +13,7 @@ export const isPlain = (request: Request): boolean =>
 
 /** Whether all cookies of a request are for analytics. They do not keep a 200 to GET from being shared. */
 export const hasOnlyAnalytics = ({ headers }: Pick<Request, 'headers'>): boolean =>
-  /^_ga=[^;]*$/.test(headers.cookie ?? '');
+  /^_ga=[^;,]*$/.test(headers.cookie ?? '');
 
 /** Whether a URL grants access in a way that Presage knows. */
 export const hasCredential = ({ target }: Request): boolean =>

@@ -19,7 +19,8 @@ export const isAnonymous = (request: Request): boolean =>
 export function directiveOf(headers: Headers, name: string): number | undefined {
   const control =
     headers['cdn-cache-control'] ?? headers['surrogate-control'] ?? headers['cache-control'] ?? '';
-  const found = control.split(', ').find((directive) => directive.split('=')[0] === name);
+  const all = control.split(', ').filter((directive) => directive.split('=')[0] === name);
+  const found = all.includes(`${name}=0`) ? `${name}=0` : all[0];
   return found === undefined ? undefined : Number(found.split('=')[1] ?? 0);
 }
 
