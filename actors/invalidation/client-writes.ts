@@ -4,7 +4,7 @@ import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 import { atMost } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
-import { HEAD_STATUS } from '../../protocol/core/slices.ts';
+import { HEAD_STATUS, isSizeOfHead } from '../../protocol/core/slices.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import { STEM_LENGTH_MAX } from '../../protocol/purge/invalidation/stems.ts';
 import { key16OfSite, WRITES_PROTOCOL, type WriteLog } from '../../protocol/purge/invalidation/write-log.ts';
@@ -26,6 +26,8 @@ const WAIT_MS = 1_000;
 const REPORT_MS = 3_000;
 /** A replica that is announced this soon after a write is probably older, real ms. */
 const ANNOUNCEMENT_MS = 1_000;
+
+type Reported = Pick<Change, 'site' | 'key16' | 'isReplaced'>;
 
 export type WritePurgerMessage =
   /** Writes have begun to wait for a purge or a report. */
@@ -73,7 +75,7 @@ export class ClientWrites {
     this.#deps = deps;
     this.saved = deps.saved;
     this.unreported = deps.saved.log;
-    this.deletions = new OwnDeletions(deps.saved, index, deps.missedWrites);
+    this.deletions = new OwnDeletions(deps.saved, index, deps.missedWrites, (head) => this.purgeSlices(head));
     this.#limit = declareLimit(metrics, 'purge.writes', { max: DUE_MAX, used: () => purges.writes.size });
     index.catalogue.peers.onHeld = (key16, holder) => this.#announced(key16, holder);
     // A peer that has not been told would otherwise bring the old response back to this PoP.
@@ -99,8 +101,20 @@ export class ClientWrites {
     await Promise.all([due.length > 0 && this.#purge(changes, due), this.save()]);
   }
 
+  /** Purges a written file whose head is about to be dropped, whatever the backlog. Resolves like `written`. */
+  async purgeSlices({ site, key16 }: Pick<Change, 'site' | 'key16'>): Promise<void> {
+    const { purges, clock } = this.#deps;
+    const hashes = purges.hashesOf(site);
+    if (!hashes) return;
+    const target = hashes.url(key16);
+    // A soft purge that is being issued would count for this write.
+    await atMost(clock, WAIT_MS, this.issuing.get(target.scope) ?? Promise.resolve());
+    const write = this.#add({ hashes, at: clock.now(), target, soft: false, isSliced: true });
+    if (write) await this.#purge([{ site, key16, isReplaced: true }], [write]);
+  }
+
   /** A purge leaves this PoP only once it is on disk. A report needs no disk, so it stands in for a purge that is not. */
-  async #purge(changes: readonly Change[], due: readonly Write[]): Promise<void> {
+  async #purge(changes: readonly Reported[], due: readonly Write[]): Promise<void> {
     const isOnDisk = await this.#deps
       .purger()
       .ask<boolean>((reply) => ({ type: 'purge', due, reply }), WAIT_MS)
@@ -120,7 +134,7 @@ export class ClientWrites {
     this.#writtenSites.clear();
   }
 
-  #report({ site, key16, isReplaced }: Pick<Change, 'site' | 'key16' | 'isReplaced'>): void {
+  #report({ site, key16, isReplaced }: Reported): void {
     this.unreported.add({ site, key16, soft: !isReplaced, at: this.#deps.clock.monotonic() });
   }
 
@@ -156,12 +170,19 @@ export class ClientWrites {
     this.deletions.add(key16, change.isOnlyNamed ? undefined : this.#deps.demand.now());
     const at = clock.now();
     // Peers do not announce all that they store, so assume that they store what this PoP stores.
-    const isStored = catalogue.has(key16) || catalogue.peers.holders(key16).length > 0;
-    // The edge drops the responses of this PoP itself, but not their slices.
-    const isSliced = catalogue.get(key16).some(({ status }) => status === HEAD_STATUS);
-    const own = { hashes, at, isCreated, namesHash, target: hashes.url(key16), soft: !isReplaced };
+    const holders = catalogue.peers.holders(key16);
+    const isStored = catalogue.has(key16) || holders.length > 0;
+    // The edge drops the responses of this PoP itself, but not their slices. Those need a hard purge, because a 304 would
+    // join them to the head of a new file that has kept its size and validator.
+    const isSliced =
+      !change.isOnlyNamed &&
+      (change.isSliced === true ||
+        catalogue.get(key16).some(({ status }) => status === HEAD_STATUS) ||
+        holders.some(({ size }) => isSizeOfHead(size)));
+    const soft = !isReplaced && !isSliced;
+    const own = { hashes, at, isCreated, namesHash, isSliced, target: hashes.url(key16), soft };
     const due: Write[] = [];
-    if (isStandalone ? isSliced && isReplaced : isStored && (isSliced || !this.#isBacklogged)) due.push(own);
+    if (isSliced || (!isStandalone && isStored && !this.#isBacklogged)) due.push(own);
     else if (!isStandalone) {
       purges.writes.watch(own);
       this.#report(change);

@@ -140,7 +140,9 @@ class WritePurger implements Behavior<Message> {
     const [bucket, pauseMs] = kind === 'url' ? [this.#urls, URL_PAUSE_MS] : [this.#prefixes, PREFIX_PAUSE_MS];
     if (bucket.available(now) < tokens) return undefined;
     if (writes.issuing.has(scope) || writes.issuing.has(write.hashes.all.scope)) return undefined;
-    const purge = now >= (this.#pausedUntil.get(scope) ?? now) && purges.fitting(write);
+    // During a pause, the old slices would be served after the new head.
+    const isPaused = !write.isSliced && now < (this.#pausedUntil.get(scope) ?? now);
+    const purge = !isPaused && purges.fitting(write);
     if (!purge) return undefined;
     bucket.take(now);
     this.#pausedUntil.set(scope, now + pauseMs);

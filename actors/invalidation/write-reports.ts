@@ -6,6 +6,7 @@ import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 import { atMost, forEachOf } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
+import { HEAD_STATUS } from '../../protocol/core/slices.ts';
 import { TokenBucket } from '../../protocol/core/token-bucket.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import {
@@ -160,7 +161,9 @@ export class WriteReports {
     );
     const isUnread = loaded.length === 0 && this.#deps.isDiskHanging();
     if (older.length === 0 && !isUnread) return;
-    const isPurged = await this.#purge(write);
+    const isSliced = older.some(({ status }) => status === HEAD_STATUS);
+    if (isSliced) await this.#deps.writes.purgeSlices(write);
+    const isPurged = isSliced || (await this.#purge(write));
     const left = older.filter((replica) => !isPurged || index.validity(replica) === 'valid');
     const dropped = Promise.all(left.map(({ key16, variant }) => index.drop(key16, variant)));
     this.#deps.writes.deletions.add(write.key16);

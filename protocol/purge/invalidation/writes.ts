@@ -19,6 +19,8 @@ export interface Change {
   readonly views: readonly string[];
   /** Whether its content is replaced or deleted for certain. Within one second, its validator may stay the same. */
   readonly isReplaced: boolean;
+  /** Whether a head of it has been found on disk, so that it may have slices. */
+  readonly isSliced?: boolean;
   /** Whether the origin has answered that the resource is new. */
   readonly isCreated: boolean;
   /** Whether only `Location` names it, so that it has probably not changed. */
@@ -38,6 +40,8 @@ export interface Write extends Purge {
   readonly at: number;
   readonly isCreated?: boolean;
   readonly namesHash?: boolean;
+  /** Whether the URL has slices. Only the purge removes them, also from this PoP. */
+  readonly isSliced?: boolean;
   /** For a prefix: its plain spelling, and the position of the write among the purges of this PoP. */
   readonly stem?: string;
   readonly ordinal?: number;
