@@ -1,4 +1,4 @@
-import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import type { ServerResponse } from 'node:http';
 import { expect, expectTypeOf, it, onTestFinished } from 'vitest';
 import type { LeavingRequest } from '../../../node/http/cache/cluster.ts';
 import type { AnonymousRequest, PersonalRequest, SharedRequest } from '../../../node/http/fills/fill.ts';
@@ -254,7 +254,7 @@ it.each([
 
 const ADDED = 'public, max-age=300';
 
-it.each<OutgoingHttpHeaders>([
+it.each<Record<string, string | string[]>>([
   ...['0', '00', '"0"', '-1', '0.0', ' 0', '0; x'].map((zero) => ({
     'cache-control': `${ADDED}, max-age=${zero}`,
   })),
