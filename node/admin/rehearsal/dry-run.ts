@@ -25,9 +25,10 @@ import { firstOf } from '../../http/semantics/fields.ts';
 /** Redirects after which a chain counts as a loop. Browsers follow 20. */
 export const HOPS_MAX = 10;
 
+const MISDIRECTED = 421;
 const OPTIONS = { name: 'rehearsal', loopId: '0', harmlessHeaders: [] };
 /** A kept request has lost the values of these headers, and admission would refuse them without one. */
-const EMPTIED = /^(?:host|transfer-encoding)$/i;
+const EMPTIED = /^(?:host|:authority|transfer-encoding)$/i;
 
 /** Returns what a charter does with a request. Without `hasAccess`, a private site refuses it. */
 export function treatmentOf(sites: Sites, play: Play, hasAccess = true): Treatment {
@@ -59,6 +60,10 @@ export function treatmentOf(sites: Sites, play: Play, hasAccess = true): Treatme
     ? { ...fetched, ...(action && { action }), key: (host + verbatim) as ResourceKey, isBypassed: true }
     : { ...fetched, key, stored: [site.secret, key, rules.configHash] };
 }
+
+/** Whether admission refuses a request before it finds a site, although its client got something else. No rule has seen it. */
+export const isUnplayable = (play: Play, { site, status = 0 }: Treatment): boolean =>
+  !site && status >= 400 && status !== MISDIRECTED && status !== play.status;
 
 const ownTreatment = ({ status, fields }: OwnResponse, resolved?: Resolved): Treatment => ({
   site: resolved?.site,

@@ -5,9 +5,10 @@ import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
 import { NO_SITE } from '../../../protocol/admin/monitoring/response-counts.ts';
 import type { Treatment } from '../../../protocol/admin/rehearsal/rule-harms.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
-import { HOPS_MAX, redirected, treatmentOf } from './dry-run.ts';
+import { HOPS_MAX, isUnplayable, redirected, treatmentOf } from './dry-run.ts';
 
 const FROM_ORIGIN = "the origin's response";
+const UNKNOWN = 'an unknown response, because they cannot be replayed';
 
 /** Whether the redirects of a charter, starting with `first`, never end. */
 function loops(sites: Sites, request: SampledRequest, first: Treatment): boolean {
@@ -29,6 +30,10 @@ function changeOf(
   request: SampledRequest,
 ): [site: string, change?: Change | undefined] {
   const old = treatmentOf(before, request);
+  if (isUnplayable(request, old)) {
+    const from = request.status > 0 ? String(request.status) : FROM_ORIGIN;
+    return [before.ofHost(request.host)?.id ?? NO_SITE, { kind: 'response', from, to: UNKNOWN, rule: null }];
+  }
   // Clients of a private site have credentials. Those of a public one have them only if their URL is signed already.
   const hasAccess = old.site?.private !== false || /[?&]presage-signature=/.test(request.target);
   const next = treatmentOf(after, request, hasAccess);

@@ -23,7 +23,7 @@ import { StoredResponse } from '../../http/cache/stored-response.ts';
 import type { Edge } from '../../http/edge.ts';
 import type { OriginClient } from '../../http/origins/origin.ts';
 import type { Store } from '../../storage/storage.ts';
-import { redirected, treatmentOf } from './dry-run.ts';
+import { isUnplayable, redirected, treatmentOf } from './dry-run.ts';
 import { dnsHarms, popHarms } from './entrance-harms.ts';
 import { type Entrances, namedHostsOf } from './entrances.ts';
 import { OriginAnswers, originRequestOf, PER_SITE, wayOf } from './origin-answers.ts';
@@ -227,6 +227,7 @@ class Run {
 
   #sceneOf(change: SiteChange, play: Play): Scene | undefined {
     const [old, next] = [treatmentOf(this.#before, play), treatmentOf(this.#after, play)];
+    if (isUnplayable(play, old)) this.#doubts.add(`some requests to ${change.old.id} cannot be replayed`);
     if (old.site !== change.old) return undefined;
     return { play, change, old, next, isStorable: isShared(play, next, this.#deps.clock.now()) };
   }

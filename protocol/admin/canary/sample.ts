@@ -108,6 +108,8 @@ function redacted(raw: readonly string[]): string[] {
   let room = HEADERS_MAX;
   for (let at = 0; at + 1 < raw.length && room > 0; at += 2) {
     const name = (raw[at] ?? '').slice(0, NAME_MAX).toLowerCase();
+    // The pseudo-headers of HTTP/2 only repeat the method, the host and the target.
+    if (name.startsWith(':')) continue;
     const value = keptValue(name, raw[at + 1] ?? '').slice(0, room);
     lines.push(name, value);
     room -= name.length + value.length;

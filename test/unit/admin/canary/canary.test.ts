@@ -7,7 +7,7 @@ import { assess } from '../../../../node/admin/canary/risks.ts';
 import { effectOf } from '../../../../node/admin/rehearsal/effect.ts';
 import { charterFromToml } from '../../../../node/cluster/charter-toml.ts';
 import { standaloneGenesis } from '../../../../node/cluster/standalone.ts';
-import { RequestSample } from '../../../../protocol/admin/canary/sample.ts';
+import { RequestSample, withoutSecrets } from '../../../../protocol/admin/canary/sample.ts';
 import { ResponseCounts } from '../../../../protocol/admin/monitoring/response-counts.ts';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import type { Log } from '../../../../protocol/core/ports/log.ts';
@@ -73,6 +73,22 @@ describe('The risks of a change', () => {
     const sample = [{ ...request, method: 'POST', raw, status: 200, isCacheable: false, weight: 1 }];
     const { shifts } = effectOf(new Sites(BEFORE), new Sites(charter('rules = [{ respond = 403 }]')), sample);
     expect(shifts).toMatchObject([{ site: 'www', kind: 'error', from: '200', to: '403' }]);
+  });
+
+  it('are found for a request over HTTP/2', () => {
+    const raw = [':method', 'GET', ':authority', 'www.test', ':path', '/a', 'user-agent', 'Mozilla/5.0'];
+    const sample = [withoutSecrets({ ...request, raw, status: 200, isCacheable: true, weight: 1 })];
+    const blocking = new Sites(charter('rules = [{ header = ["user-agent=Mozilla*"], respond = 403 }]'));
+    expect(effectOf(new Sites(BEFORE), blocking, sample).shifts).toMatchObject([{ site: 'www', to: '403' }]);
+  });
+
+  it('are unknown for a request that cannot be replayed, unless its client was refused too', () => {
+    const shiftsOf = (status: number) =>
+      effectOf(new Sites(BEFORE), new Sites(BEFORE), [
+        { ...request, target: 'cut', status, isCacheable: false, weight: 1 },
+      ]).shifts;
+    expect(shiftsOf(200)).toMatchObject([{ site: 'www', to: expect.stringContaining('cannot be replayed') }]);
+    expect(shiftsOf(400)).toEqual([]);
   });
 
   it('are none for a redirect that ends', () => {
