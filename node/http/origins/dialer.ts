@@ -4,7 +4,7 @@ import { connect, isIP, type Socket } from 'node:net';
 import { connect as connectTls, createSecureContext, type SecureContext } from 'node:tls';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
-import { trustSystem } from '../../platform/authorities.ts';
+import { systemContext, trustSystem } from '../../platform/authorities.ts';
 import { isPublicAddress } from './addresses.ts';
 import type { Server } from './attempt.ts';
 import { dialError } from './failures.ts';
@@ -102,9 +102,9 @@ export class OriginDialer {
 
   async #secure(plain: Socket, protocol: string, signal: AbortSignal): Promise<Socket> {
     const { tls: { name: host = this.#host, ca } = {}, named } = this.#server;
-    const usual = trustSystem();
     // The authorities of an origin replace those of the system. The hosts that it names may use either.
-    if (ca) this.#authorities ??= createSecureContext({ ca: named ? [ca, ...usual] : ca });
+    if (ca) this.#authorities ??= createSecureContext({ ca: named ? [ca, ...trustSystem()] : ca });
+    const secureContext = this.#authorities ?? systemContext();
     const session = this.#sessions.get(protocol);
     const socket = connectTls({
       socket: plain,
@@ -113,7 +113,7 @@ export class OriginDialer {
       ...(!isIP(host) && { servername: host.replace(/\.$/, '') }),
       ALPNProtocols: [protocol],
       ...(session && { session }),
-      ...(this.#authorities && { secureContext: this.#authorities }),
+      ...(secureContext && { secureContext }),
     });
     socket.on('session', (next) => this.#sessions.set(protocol, next)).on('error', ignore);
     try {
