@@ -2,15 +2,18 @@ import { lasts } from '../../../protocol/core/clock-steps.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
 import { tagOf } from '../../../protocol/core/ports/entries.ts';
+import type { Lane } from '../admission/lane.ts';
 import type { ChangeCounters } from './change-counters.ts';
 
 const SLOTS = 2 ** 18;
+const OFFSETS: Readonly<Record<Lane, number>> = { anonymous: 0, personal: 1, signed: 2, authorized: 3 };
 
 export const passedMemory = (): Uint32Array => new Uint32Array(new SharedArrayBuffer(8 * SLOTS));
 
 /**
  * The resources whose last response could not be stored (hit-for-pass), in shared memory. Only the main thread writes. A
  * slot has a digest of the resource and its counters, so any change ends it, and the Unix second at which it expires.
+ * Each lane has its own slot, so that the private preview of an editor does not let the requests of guests pass the cache.
  */
 export class PassedUrls {
   readonly #words: Uint32Array;
@@ -21,13 +24,14 @@ export class PassedUrls {
     this.#changes = changes;
   }
 
-  add(key16: Key16, untilMs: number): void {
-    Atomics.store(this.#words, slotOf(key16), this.#digestOf(key16));
-    Atomics.store(this.#words, slotOf(key16) + 1, Math.floor(untilMs / 1000));
+  add(key16: Key16, lane: Lane, untilMs: number): void {
+    const slot = slotOf(key16, lane);
+    Atomics.store(this.#words, slot, this.#digestOf(key16));
+    Atomics.store(this.#words, slot + 1, Math.floor(untilMs / 1000));
   }
 
-  has(key16: Key16, nowMs: number): boolean {
-    const slot = slotOf(key16);
+  has(key16: Key16, lane: Lane, nowMs: number): boolean {
+    const slot = slotOf(key16, lane);
     return (
       lasts(1000 * Atomics.load(this.#words, slot + 1), 0, nowMs) &&
       Atomics.load(this.#words, slot) === this.#digestOf(key16)
@@ -39,4 +43,4 @@ export class PassedUrls {
   }
 }
 
-const slotOf = (key16: Key16): number => 2 * (tagOf(key16) % SLOTS);
+const slotOf = (key16: Key16, lane: Lane): number => 2 * ((tagOf(key16) + OFFSETS[lane]) % SLOTS);

@@ -89,7 +89,7 @@ export class Publisher {
     if (!isPersonal || !request.directives.empty || request.hasAuthorization) return;
     // Only the main thread paces large downloads.
     if (bytes > PIECE_BYTES || this.#mixed.has(key16) || context.deps.index.get(key16).length > 0) return;
-    passed.add(key16, context.deps.clock.now() + PASSED_MS);
+    passed.add(key16, request.lane, context.deps.clock.now() + PASSED_MS);
   };
 
   /** Ends the seals and copies of a resource. In this order, a thread cannot make a new copy under an old seal. */

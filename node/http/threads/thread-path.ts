@@ -103,7 +103,7 @@ function choose(
   // Near a quota, relay the request, so that the main thread queues or refuses those of all threads in order.
   const hasRoom = (connections = context.options.originConnections) =>
     exchanges.quotas.hasRoomAhead(client, connections);
-  if (bypass || passed.has(resolved.key16, clock.now())) {
+  if (bypass || passed.has(resolved.key16, request.lane, clock.now())) {
     const mayPass = bypass ? bypass === 'rule' : !request.directives.has('only-if-cached');
     const isPlain = mayPass && request.method === 'GET' && request.range === undefined;
     return isPlain &&

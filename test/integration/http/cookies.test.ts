@@ -64,6 +64,25 @@ describe('A page behind a login check', () => {
     expect(stripped()).toBe(3 + 1);
   });
 
+  it('is fetched once for a crowd of guests after an editor has got a private preview', async () => {
+    const arrived = Promise.withResolvers<void>();
+    const { get, stripped } = await begin(
+      async ({ headers }, response) => {
+        if (!headers.cookie) await arrived.promise;
+        response.writeHead(200, headers.cookie ? { 'cache-control': 'private' } : STATIC).end('page');
+      },
+      '',
+      { threads: 1, options: { collapseTimeoutMs: 3_600_000 } },
+    );
+    for (let round = 0; round < 3; round += 1) await get(SIGNED_IN);
+    const before = stripped();
+    const guests = Array.from({ length: 10 }, () => get());
+    await expect.poll(stripped).toBeGreaterThan(before);
+    arrived.resolve();
+    await Promise.all(guests);
+    expect(stripped()).toBe(before + 1);
+  });
+
   it('stays private in a crowd', async () => {
     const { get, senders } = await begin(guard());
     const clients = Array.from({ length: 12 }, (_, at) => (at % 2 === 0 ? SIGNED_IN : {}));

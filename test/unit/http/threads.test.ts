@@ -102,15 +102,15 @@ describe('What the main thread shares', () => {
   it('passes a URL until its time ends or a response is stored, and no other in its slot', () => {
     const changes = new ChangeCounters();
     const passed = new PassedUrls(passedMemory(), changes);
-    passed.add(KEY, 5_000);
+    passed.add(KEY, 'anonymous', 5_000);
     const neighbor = `${KEY.slice(1)}b` as Key16;
-    expect([passed.has(KEY, 0), passed.has(KEY, 5_000), passed.has(neighbor, 0)]).toEqual([
-      true,
-      false,
-      false,
-    ]);
+    expect([
+      passed.has(KEY, 'anonymous', 0),
+      passed.has(KEY, 'anonymous', 5_000),
+      passed.has(neighbor, 'anonymous', 0),
+    ]).toEqual([true, false, false]);
     changes.change(KEY);
-    expect(passed.has(KEY, 0)).toBe(false);
+    expect(passed.has(KEY, 'anonymous', 0)).toBe(false);
   });
 });
 
