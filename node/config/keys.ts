@@ -174,7 +174,7 @@ export const KEYS = {
   'http.originConnectTimeout': key(
     KINDS.duration,
     '5s',
-    'Maximum time to connect to the origin, with DNS and TLS.',
+    'Maximum time to connect to the origin, with DNS and TLS. The attempt is repeated while the origin answers on other connections.',
   ),
   'http.originKeepAlive': key(
     KINDS.duration,

@@ -41,9 +41,8 @@ export class OriginDialer {
     this.#timeoutMs = timeoutMs;
   }
 
-  /** Throws `ORIGIN_TIMEOUT`, `ORIGIN_TLS`, `ORIGIN_UNREACHABLE` or `ORIGIN_REDIRECT`. */
-  async dial(protocol: 'http/1.1' | 'h2'): Promise<Socket> {
-    const deadline = new AbortController();
+  /** Throws `ORIGIN_TIMEOUT`, `ORIGIN_TLS`, `ORIGIN_UNREACHABLE` or `ORIGIN_REDIRECT`, also once `deadline` is aborted. */
+  async dial(protocol: 'http/1.1' | 'h2', deadline = new AbortController()): Promise<Socket> {
     const late = setTimeout(() => {
       deadline.abort(new PresageError('ORIGIN_TIMEOUT', undefined, { proxyStatus: 'connection_timeout' }));
     }, this.#timeoutMs);

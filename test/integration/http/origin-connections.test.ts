@@ -25,7 +25,11 @@ import { ONE } from './certificates.ts';
 import { startOrigin } from './origin.ts';
 
 /** The records of `origin.test`, and how long the handshake with an address takes. Loopback has no distance. */
-const network = vi.hoisted(() => ({ addresses: [] as string[], delays: new Map<string, number>() }));
+const network = vi.hoisted(() => ({
+  addresses: [] as string[],
+  delays: new Map<string, number>(),
+  dials: [] as number[],
+}));
 vi.mock('node:dns/promises', async (original) => {
   const dns = await original<typeof import('node:dns/promises')>();
   const records = () =>
@@ -39,6 +43,7 @@ vi.mock('node:net', async (original) => {
   const net = await original<typeof import('node:net')>();
   const connect = (options: { host: string; port: number }) => {
     const socket = new net.Socket();
+    network.dials.push(network.delays.get(options.host) ?? 0);
     setTimeout(
       () => socket.destroyed || socket.connect(options),
       network.delays.get(options.host) ?? 0,
@@ -51,6 +56,7 @@ vi.mock('node:net', async (original) => {
 const closers: (() => unknown)[] = [];
 afterEach(async () => {
   network.delays.clear();
+  network.dials.length = 0;
   for (const close of closers.splice(0).reverse()) await close();
 });
 
@@ -351,6 +357,48 @@ describe.each(KINDS)('The address of the origin for %s', (_, kind) => {
       expect(await clientOf(`https://origin.test:${port}`)(kind)).toBe('ORIGIN_TLS');
     },
   );
+});
+
+describe('An origin with few workers', () => {
+  it('serves requests whose handshakes it drops on the connection that it has accepted', async () => {
+    const port = await listen(rawServer((socket) => setTimeout(() => socket.write(ok('ok')), 300)));
+    const request = clientOf(`http://127.0.0.1:${port}`, { connectTimeoutMs: 3_600_000 });
+    await request();
+    network.delays.set('127.0.0.1', 3_600_000);
+    expect(new Set(await Promise.all(Array.from({ length: 6 }, () => request())))).toEqual(new Set(['ok']));
+  });
+
+  it('is dialed again while it answers on other connections', async () => {
+    let busy: Socket | undefined;
+    const server = rawServer((socket) => {
+      if (busy) return socket.write(ok('ok'));
+      busy = socket;
+      return socket.write('HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\n');
+    });
+    const request = clientOf(`http://127.0.0.1:${await listen(server)}`, { connectTimeoutMs: 2_000 });
+    void request();
+    await expect.poll(() => busy).toBeDefined();
+    network.delays.set('127.0.0.1', 3_600_000);
+    const waiting = request();
+    await expect.poll(() => network.dials.at(-1)).toBe(3_600_000);
+    network.delays.clear();
+    busy?.write('x');
+    expect(await waiting).toBe('ok');
+  });
+
+  it('gets its worker back from an idle connection while another one waits in its backlog', async () => {
+    let worker: Promise<unknown> = Promise.resolve();
+    const server = createServer((socket) => {
+      worker = worker.then(() =>
+        once(
+          socket.on('data', () => socket.write(ok('ok'))),
+          'close',
+        ),
+      );
+    });
+    const request = clientOf(`http://127.0.0.1:${await listen(server)}`, { keepAliveMs: 3_600_000 });
+    expect(await Promise.all([request(), request()])).toEqual(['ok', 'ok']);
+  });
 });
 
 describe('The limit of connections to an origin', () => {

@@ -18,6 +18,8 @@ export interface ConnectionOwner {
   /** The connection may serve another request. */
   released(connection: OriginConnection): void;
   closed(connection: OriginConnection): void;
+  /** Called whenever the origin has sent bytes. */
+  heard(connection: OriginConnection): void;
 }
 
 /** An HTTP/1.1 connection to an origin. It serves one request at a time, and closes if its state is uncertain. */
@@ -171,6 +173,7 @@ export class OriginConnection implements ResponseSink {
   #received(bytes: Buffer): void {
     const call = this.#call;
     let used = 0;
+    this.#owner.heard(this);
     try {
       used = this.#parser?.push(bytes) ?? 0;
     } catch (error) {

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { PresageError } from '../../../../protocol/core/errors.ts';
+import { codeOf, PresageError } from '../../../../protocol/core/errors.ts';
 import type { Clock } from '../../../../protocol/core/ports/clock.ts';
 import type { Limit } from '../../../../protocol/core/ports/metrics.ts';
 import type { RawResponse } from '../../messages/origin-call.ts';
@@ -17,6 +17,9 @@ const MARGIN_MS = 2_000;
 const WARY_MS = 10 * 60_000;
 /** Interval at which expired connections are closed, real ms. */
 const SWEEP_MS = 1_000;
+/** Wait after which a new connection may be stuck at a busy origin, real ms. TCP repeats a dropped SYN after this time. */
+const STUCK_MS = 1_000;
+const REQUEUED = new PresageError('CANCELLED', 'another connection has become free');
 
 export interface Lifetimes {
   /** Maximum idle time of a connection, real ms. The origin's Keep-Alive may shorten it. */
@@ -27,7 +30,7 @@ export interface Lifetimes {
 
 /** See `OriginDialer`. */
 export interface Dialer {
-  dial(protocol: 'http/1.1'): Promise<Socket>;
+  dial(protocol: 'http/1.1', deadline: AbortController): Promise<Socket>;
   isUnchangedSince(time: number): boolean;
 }
 
@@ -41,6 +44,10 @@ interface Queued {
 /**
  * The HTTP/1.1 connections to one origin. A request may race with the close of a used connection. If it is safe, it is
  * then repeated on a new one (RFC 9112 §9.3.1). Any other avoids connections that have been idle for long.
+ *
+ * An origin with few workers leaves further connections in its backlog, and drops handshakes once that is full. So a
+ * request that is stuck in its handshake takes the next free connection, and dials again while the origin answers others.
+ * An idle connection may occupy a worker, so one is closed for each new connection that is stuck without a response.
  */
 export class Http1Pool implements ConnectionOwner {
   readonly bound: BoundConnections;
@@ -52,6 +59,11 @@ export class Http1Pool implements ConnectionOwner {
   /** The last one to be released is the first to be used, so that surplus ones expire. */
   readonly #idle: OriginConnection[] = [];
   readonly #queued: Queued[] = [];
+  /** The calls that are stuck in their handshakes, oldest first. `requeue` gives the handshake up. */
+  readonly #stuck = new Set<{ readonly idleMs: number; requeue(): void }>();
+  /** The connections on which the origin has sent nothing yet, oldest first. */
+  readonly #unheard = new Set<OriginConnection>();
+  #reads = 0;
   #sweep: NodeJS.Timeout | undefined;
   /** Monotonic ms. */
   #waryUntil = Number.NEGATIVE_INFINITY;
@@ -72,7 +84,7 @@ export class Http1Pool implements ConnectionOwner {
     const { promise: response, resolve, reject } = Promise.withResolvers<RawResponse>();
     const onNewConnection = (): void => {
       const serialized = serialize(request, signIn !== undefined);
-      this.#dial(new PendingCall(request, { resolve, reject }), serialized);
+      void this.#dial(new PendingCall(request, { resolve, reject }), serialized);
     };
     const isWary = !isRepeatable && this.#clock.monotonic() < this.#waryUntil;
     // A token from a rule or a secret authenticates the connection too.
@@ -90,9 +102,18 @@ export class Http1Pool implements ConnectionOwner {
       },
     });
     const idleMs = isRepeatable ? this.#lifetimes.keepAliveMs : BRIEF_MS;
-    // First, the event loop reads what has arrived on idle connections: their end, or bytes that must not be there.
-    if (this.#queued.push({ call, serialized, idleMs }) === 1) setImmediate(this.#sendQueued);
+    this.#queue({ call, serialized, idleMs });
     return response;
+  }
+
+  #queue(queued: Queued): void {
+    // First, the event loop reads what has arrived on idle connections: their end, or bytes that must not be there.
+    if (this.#queued.push(queued) === 1) setImmediate(this.#sendQueued);
+  }
+
+  heard(connection: OriginConnection): void {
+    this.#reads += 1;
+    this.#unheard.delete(connection);
   }
 
   released(connection: OriginConnection): void {
@@ -100,12 +121,14 @@ export class Http1Pool implements ConnectionOwner {
     else if (connection.signIn) this.bound.keep(connection, connection.signIn);
     else if (this.#hasExpired(connection, connection.releasedAt)) connection.destroy();
     else this.#idle.push(connection);
+    this.#useIdle();
     this.#sweep ??= setTimeout(this.#closeExpired, SWEEP_MS).unref();
   }
 
   closed(connection: OriginConnection): void {
     if (!this.#open.delete(connection)) return;
     this.bound.forget(connection);
+    this.#unheard.delete(connection);
     const at = this.#idle.indexOf(connection);
     if (at >= 0) this.#idle.splice(at, 1);
   }
@@ -126,14 +149,30 @@ export class Http1Pool implements ConnectionOwner {
 
   readonly #sendQueued = (): void => {
     const now = performance.now();
-    for (const { call, serialized, idleMs } of this.#queued.splice(0)) {
+    for (const queued of this.#queued.splice(0)) {
+      const { call, serialized, idleMs } = queued;
       if (call.hasFailed) continue;
       const { signIn } = call.request;
       const connection = signIn ? this.bound.take(signIn) : this.#takeIdle(now, idleMs);
       if (connection) connection.send(call, serialized);
-      else this.#dial(call, serialized);
+      else void this.#dial(call, serialized, signIn ? undefined : queued);
     }
   };
+
+  /** Gives the idle connections that no queued call will take to stuck calls, or closes them for stuck connections. */
+  #useIdle(): void {
+    for (const { idleMs, requeue } of this.#stuck) {
+      const spare = this.#idle.at(-1 - this.#queued.length);
+      if (!spare || this.#hasExpired(spare, performance.now(), idleMs)) break;
+      requeue();
+    }
+    for (const connection of this.#unheard) {
+      if (this.#idle.length <= this.#queued.length || performance.now() - connection.openedAt < STUCK_MS)
+        return;
+      this.#unheard.delete(connection);
+      this.#idle[0]?.destroy();
+    }
+  }
 
   #takeIdle(now: number, idleMs: number): OriginConnection | undefined {
     for (let last = this.#idle.at(-1); last; last = this.#idle.at(-1)) {
@@ -158,21 +197,56 @@ export class Http1Pool implements ConnectionOwner {
   readonly #closeExpired = (): void => {
     const now = performance.now();
     for (const connection of this.#idle.filter((one) => this.#hasExpired(one, now))) connection.destroy();
+    this.#useIdle();
     if (this.#idle.length > 0) this.#sweep?.refresh();
     else this.#sweep = undefined;
   };
 
-  #dial(call: PendingCall, serialized: Serialized): void {
+  /** Sends a call on a new connection. `queued` is set if it may take a used one instead. Never rejects. */
+  async #dial(call: PendingCall, serialized: Serialized, queued?: Queued): Promise<void> {
+    let attempt = new AbortController();
+    let isRequeued = false;
+    const entry = queued && {
+      idleMs: queued.idleMs,
+      requeue: (): void => {
+        isRequeued = true;
+        leave();
+        attempt.abort(REQUEUED);
+        this.#queue(queued);
+      },
+    };
+    const stuck = setTimeout(() => {
+      if (entry) this.#stuck.add(entry);
+      this.#useIdle();
+    }, STUCK_MS).unref();
+    const leave = (): void => {
+      clearTimeout(stuck);
+      if (entry) this.#stuck.delete(entry);
+      this.#dialing.delete(call);
+    };
+    const until = performance.now() + call.request.headersTimeout;
     this.#dialing.add(call);
-    void this.#dialer
-      .dial('http/1.1')
-      .then((socket) => {
-        const connection = new OriginConnection(socket, this, call.request.signIn);
-        this.#open.add(connection);
-        if (call.hasFailed) connection.destroy();
-        else connection.send(call, serialized);
-      })
-      .catch((error) => call.fail(error))
-      .finally(() => this.#dialing.delete(call));
+    for (; ; attempt = new AbortController()) {
+      const reads = this.#reads;
+      try {
+        const socket = await this.#dialer.dial('http/1.1', attempt);
+        if (isRequeued || call.hasFailed) socket.destroy();
+        else this.#connected(socket, call).send(call, serialized);
+      } catch (error) {
+        if (isRequeued) break;
+        const isBusy = codeOf(error) === 'ORIGIN_TIMEOUT' && this.#reads > reads;
+        if (isBusy && !call.hasFailed && performance.now() < until) continue;
+        call.fail(error);
+      }
+      break;
+    }
+    if (!isRequeued) leave();
+  }
+
+  #connected(socket: Socket, { request }: PendingCall): OriginConnection {
+    const connection = new OriginConnection(socket, this, request.signIn);
+    this.#open.add(connection);
+    this.#unheard.add(connection);
+    return connection;
   }
 }
