@@ -497,7 +497,7 @@ export class Fills {
         this.#publish(fill, this.nameOf({ resolved, lines, stored: undefined }));
     }
     this.#context.partials.drop(key16);
-    return this.#writer.stream(fill, request, file ? this.slicer.cutHead(file, fetched, fill) : fetched, {
+    return this.#writer.stream(fill, request, file ? this.slicer.cutHead(file, fetched, request, fill) : fetched, {
       file,
       originStatus: response.status,
       headers,

@@ -8,6 +8,7 @@ import { fileOfHead, HEAD_BYTES, sliceOf } from '../../../protocol/core/slices.t
 import { type EdgeSetting, type EdgeUnderTest, realClock, startEdge } from '../../support/edge-under-test.ts';
 import { FileOrigin, MIB } from '../../support/file-origin.ts';
 import { hasLoopbackNetwork } from '../../support/system.ts';
+import { siteOf } from './checks/crowd.ts';
 
 const FILM = randomBytes(12 * MIB + 123);
 /** Localhost has no quotas. */
@@ -130,9 +131,60 @@ describe.runIf(hasLoopbackNetwork())('The response to a client’s own request',
     await expect.poll(() => under.metrics.counts.get('limit_rejected_total origin.paused')).toBe(1);
     for (const response of responses) await expectBody(response);
   });
+
+  async function beginWithRuledLifetime(paths: readonly string[]) {
+    origin = new FileOrigin();
+    for (const path of paths) origin.put(path, FILM);
+    origin.fields = { 'cache-control': undefined };
+    const url = await origin.listen();
+    const site = siteOf('spotChecks = false\nlifetime = "1h"', url);
+    under = await startEdge({ origin: url, site, deps: { clock }, options: { originConnections: 4 } });
+  }
+
+  it('keeps its connection if its link may expire', async () => {
+    const paths = ['/1893456000/film', '/other?token=a'];
+    await beginWithRuledLifetime(paths);
+    const responses = paths.map((path) => open('0-', {}, path));
+    await Promise.all(responses).then(pause);
+    expect(origin.requests).toHaveLength(2);
+    spendLink();
+    for (const response of responses) await expectBody(response);
+  });
+
+  it.each([
+    ['gives up its connection if the origin repeats it', undefined, 1],
+    ['keeps its connection if it works only once', 410, undefined],
+  ])('without a lifetime from the origin %s', async (_, status, rejected) => {
+    await beginWithRuledLifetime(['/film', '/other']);
+    origin.refuse = () => (status && origin.requests.length > 2 ? [status] : undefined);
+    const responses = [open('0-'), open('0-', {}, '/other')];
+    const last = `bytes=${FILM.length - 1}-${FILM.length - 1}`;
+    await expect.poll(() => origin.requests.map(({ range }) => range)).toContain(last);
+    await pause();
+    await expect.poll(() => under.metrics.counts.get('limit_rejected_total origin.paused')).toBe(rejected);
+    for (const response of responses) await expectBody(response);
+  });
 });
 
 describe.runIf(hasLoopbackNetwork())('A download of a partly stored file', () => {
+  it.each([429, 503])('is stored from an origin that refuses a second connection with %i', async (status) => {
+    await begin();
+    await storeStart();
+    // The request that reads ahead overtakes the one for which the viewer waits.
+    const overtaken = Promise.withResolvers<void>();
+    origin.onRequest = () => (origin.requests.length === 1 ? overtaken.promise : overtaken.resolve());
+    let isBusy = false;
+    origin.delayMs = 20;
+    origin.refuse = () => {
+      if (isBusy) return [status];
+      isBusy = true;
+      setTimeout(() => (isBusy = false), origin.delayMs);
+      return undefined;
+    };
+    await expectBody(open(`${5 * MIB}-`), FILM.subarray(5 * MIB));
+    await expect.poll(() => slices().length).toBe(1 + 8);
+  });
+
   it.each([undefined, '0-', '9-'])(
     'with the range %s completes from servers with their own ETags',
     async (range) => {

@@ -144,6 +144,19 @@ export class Download {
     return !body.destroyed || (body.readableEnded && this.#rest.length > 0);
   }
 
+  /** Whether the response is open, although its client has left. */
+  get isAbandoned(): boolean {
+    return this.#options.owner?.aborted === true && !this.fetched.response.body.destroyed;
+  }
+
+  /** Gives up the connection of an abandoned response, once the ranges that were cut have been read. */
+  async closeIfAbandoned(): Promise<void> {
+    if (!this.isAbandoned) return;
+    const last = this.#last;
+    await last.read;
+    if (last === this.#last) this.#close();
+  }
+
   #close(): void {
     this.fetched.response.body.destroy();
   }

@@ -207,7 +207,9 @@ export class SliceReader {
     let position = Math.max(range.start, HEAD_BYTES);
     let next = first;
     const open = () => {
-      const horizon = position + (memory?.isExhausted ? 0 : ahead.bytes);
+      const isAhead =
+        !memory?.isExhausted && this.#fills.slicer.mayReadAhead(this.#request.requester, this.#file);
+      const horizon = position + (isAhead ? ahead.bytes : 0);
       for (; next <= last && next * SLICE_BYTES <= horizon; next++) {
         const startedAt = clock.monotonic();
         const opening = this.#openFor(range, next);

@@ -22,6 +22,7 @@ import {
 } from '../../../../protocol/core/slices.ts';
 import { statedDigest } from '../../../../protocol/replication/provenance/comparison.ts';
 import { needsClient } from '../../../../protocol/sites/origins.ts';
+import { mayExpire } from '../../../../protocol/sites/url-tokens.ts';
 import { FairQueue, type SlotClaim } from '../../../platform/fair-queue.ts';
 import type { Requester } from '../../admission/quotas.ts';
 import type { Resolved } from '../../admission/request.ts';
@@ -31,10 +32,12 @@ import { formatOf } from '../../formats/formats.ts';
 import { discard } from '../../origins/bodies.ts';
 import type { OriginResponse } from '../../origins/origin.ts';
 import { isVersion, rangeField, refusalOf, sized } from '../../origins/ranges.ts';
+import { underRules } from '../../proxy/origin-request.ts';
 import { cachePolicyOf } from '../../semantics/cache-policy.ts';
-import { type Fields, firstOf } from '../../semantics/fields.ts';
+import { type Fields, firstOf, withoutFields } from '../../semantics/fields.ts';
 import { namedHashOf } from '../../semantics/named-content.ts';
 import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../../semantics/ranges.ts';
+import { NARROWING } from '../../semantics/request-fields.ts';
 import { surrogateKeysOf } from '../../semantics/surrogate-keys.ts';
 import { ifRangeMatches } from '../../semantics/validators.ts';
 import { variantFor } from '../../semantics/variants.ts';
@@ -43,6 +46,7 @@ import type { Fill, FillRequest } from '../fill.ts';
 import { extentOf } from '../fill-request.ts';
 import { fieldsSelecting } from '../requests.ts';
 import { Download } from './download.ts';
+import { SliceTurns } from './slice-turns.ts';
 
 /** Maximum size of a file that stays in one piece if it is requested without a range, bytes. It includes most segments. */
 export const WHOLE_BYTES_MAX = 8 * SLICE_BYTES;
@@ -64,6 +68,7 @@ const OF_HEAD =
 type SendRange = (fields: Fields) => Promise<Fetched>;
 
 const idOf = (file: SlicedFile): string => hash('sha256', sliceKey({ file, index: 0 }));
+const readerOf = ({ network }: Requester, file: SlicedFile): string => `${network} ${idOf(file)}`;
 const isHead = ({ start, end }: ByteRange): boolean => start === 0 && end === HEAD_BYTES;
 
 /** Requests heads and slices from origins, and turns them into responses that a fill stores like any other. */
@@ -75,6 +80,7 @@ export class Slicer {
   readonly #owned = new WeakMap<Requester, { readonly id: string; readonly download: Download }>();
   /** The heads of the files of which these bodies are another range. */
   readonly #heads = new WeakMap<object, Buffer>();
+  readonly #turns: SliceTurns;
   readonly #paused: FairQueue;
   readonly #pausedLimit: Limit;
   /** Retired versions, until this monotonic time, ms. */
@@ -83,6 +89,7 @@ export class Slicer {
   constructor(context: EdgeContext) {
     const max = Math.ceil(context.options.originConnections / 4);
     this.#context = context;
+    this.#turns = new SliceTurns(context.deps.clock);
     this.#paused = new FairQueue(max);
     this.#pausedLimit = declareLimit(context.deps.metrics, 'origin.paused', {
       max,
@@ -103,6 +110,11 @@ export class Slicer {
     return [this.downloadOf(request.requester, slice.file), isStalled ? undefined : shared].find(
       (open) => open?.approaches(rangeOfSlice(slice)) && !(request.isForChild && open.fetched.parent),
     );
+  }
+
+  /** Whether a reader may request slices before it needs them; see `SliceTurns`. */
+  mayReadAhead(requester: Requester, file: SlicedFile): boolean {
+    return !this.#turns.isSerial(() => readerOf(requester, file));
   }
 
   /** See `Download.brings`. */
@@ -216,11 +228,11 @@ export class Slicer {
   }
 
   /** Cuts the head from a response. The rest of the body stays available to `fetchSlice`. */
-  cutHead(file: SlicedFile, fetched: Fetched, { waiters }: Fill): Fetched {
+  cutHead(file: SlicedFile, fetched: Fetched, request: FillRequest, { waiters }: Fill): Fetched {
     // PoPs recognize a new version by its content, and two versions may start with the same bytes.
     const suffix = Buffer.from(idOf(file), 'hex');
     const head = this.#heads.get(fetched.response.body);
-    const download = this.#open(file, fetched, waiters.leader, head ? HEAD_BYTES : 0);
+    const download = this.#open(file, fetched, request, head ? HEAD_BYTES : 0);
     const response = {
       ...fetched.response,
       status: HEAD_STATUS,
@@ -248,7 +260,11 @@ export class Slicer {
       )
     )
       return cutSlice(open, wanted, fill);
-    const fetched = await send([rangeField(wanted), ['if-range', file.validator]]);
+    const sendRange = () => send([rangeField(wanted), ['if-range', file.validator]]);
+    // Background requests have their own pace.
+    const fetched = await (fill.isOwnRequest
+      ? sendRange()
+      : this.#turns.send(readerOf(request.requester, file), this.#downloads.get(idOf(file)), sendRange));
     const { response } = fetched;
     const { status } = response;
     // A client's address may get it a private version with the same validator.
@@ -261,12 +277,13 @@ export class Slicer {
     if (CONCLUSIVE.has(status) && !isHidden && !isOwn) this.retire(file, request.resolved);
     // The origin has ignored the range. Responses in progress can still be completed.
     if (range && status === 200)
-      return cutSlice(this.#open(file, fetched, fill.waiters.leader, wanted.start), wanted, fill);
+      return cutSlice(this.#open(file, fetched, request, wanted.start), wanted, fill);
     response.body.destroy();
     throw refusalOf(response);
   }
 
-  #open(file: SlicedFile, fetched: Fetched, requester: Requester, start: number): Download {
+  #open(file: SlicedFile, fetched: Fetched, request: FillRequest, start: number): Download {
+    const { requester } = request;
     const { deps, options } = this.#context;
     const { body, receivedAt } = fetched.response;
     const range = rangeIn(fetched.response) ?? HEAD_RANGE;
@@ -277,18 +294,25 @@ export class Slicer {
       { heuristic: undefined, sharesCookies: false },
       receivedAt,
     );
-    // Such a link may well work only once, so it keeps its connection like any response that is passed on.
-    const isPersonal = isClient && !(policy.isExplicit && policy.lifetimeMs > 0);
+    // Without a lifetime from the origin, the link may work only once, and its download could not continue.
+    let isRepeatable = !isClient || (policy.isExplicit && policy.lifetimeMs > 0);
+    let trial: Promise<unknown> | undefined;
     let place: SlotClaim | undefined;
     const mayPause = (ms: number) => {
       // Another PoP reads slices for its client, and does not report when that client leaves.
       const isAwaited = isClient
         ? !owner?.aborted
         : requester.signal !== undefined && ms < options.clientTimeoutMs;
-      if (!isAwaited || isPersonal) return isAwaited;
+      if (!isAwaited) return false;
       place ??= this.#paused.take(requester.network);
-      if (!place) this.#pausedLimit.reject();
-      return place !== undefined;
+      if (place) return true;
+      if (isRepeatable) this.#pausedLimit.reject();
+      else
+        trial ??= this.#repeats(file, request).then(
+          (result) => (isRepeatable = result),
+          () => (trial = undefined),
+        );
+      return !isRepeatable;
     };
     const download = new Download(
       fetched,
@@ -308,6 +332,28 @@ export class Slicer {
       else forget();
     });
     return download;
+  }
+
+  /** Whether a download could continue later, as a request for its last byte shows. Throws `ORIGIN_*` or `CANCELLED`. */
+  async #repeats(file: SlicedFile, request: FillRequest): Promise<boolean> {
+    const { resolved, path, headers, credentials, requester } = request;
+    // A token that works now may expire before a slow client needs the last slice.
+    if (resolved.signed || needsClient(resolved.effectiveRules.settings) || mayExpire(file.key)) return false;
+    const fields: Fields = [
+      ...withoutFields(headers, 'accept-encoding', ...NARROWING),
+      ...credentials,
+      ['accept-encoding', file.coding],
+      rangeField({ start: file.size - 1, end: file.size }),
+      ['if-range', file.validator],
+    ];
+    // The request names no network, because paused downloads may have taken the whole share of the client's.
+    const response = await this.#context.deps.origin.fetch({
+      ...underRules(resolved, path, fields),
+      method: 'GET',
+      signal: requester.signal,
+    });
+    discard(response);
+    return response.status === 206 && isVersion(response, file);
   }
 }
 
