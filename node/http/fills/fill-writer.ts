@@ -16,10 +16,8 @@ import { ContentWriter } from './content-writer.ts';
 import { detectingEndless } from './endless.ts';
 import { type Fill, type FillRequest, notesFor, type Streaming } from './fill.ts';
 import { hashCheckOf } from './hash-check.ts';
-import { StreamingBody } from './streaming-body.ts';
+import { EAGER_BYTES_MAX, StreamingBody } from './streaming-body.ts';
 
-/** Size up to which a body is fetched at full speed, bytes. Larger ones follow their fastest client, as slices do. */
-const EAGER_BYTES_MAX = 8 * 1024 * 1024;
 /** Time for which a body waits for the disk before it is only passed on, real ms. */
 const DISK_MS = 10_000;
 
@@ -66,7 +64,7 @@ export class FillWriter {
     if (described.end !== 'doubtful') body.stallMs = this.#context.options.collapseTimeoutMs;
     if (fetched.silence) body.silence = fetched.silence;
     this.backlog.reserve(length, fill.done);
-    fill.waiters.streaming(body, length);
+    fill.waiters.streaming({ body, length, end: described.end });
     return {
       kind: 'streaming',
       // A response cannot be served stale before it is stored.

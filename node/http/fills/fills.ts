@@ -8,6 +8,7 @@ import { type FetchTicket, isParticular, type Replica } from '../../../protocol/
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/core/wire/http-metadata.ts';
 import type { Discarded } from '../../../protocol/replication/parent-messages.ts';
+import { FairQueue, type SlotClaim } from '../../platform/fair-queue.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { ABANDONED, type Requester } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -65,6 +66,8 @@ import { isSuperseded, withdrawExpired } from './withdrawals.ts';
 
 /** Number of groups of resources whose last change is remembered. */
 const CHANGE_GROUPS = 4_096;
+/** Maximum number of fills that go on after their clients have left. The network that began them has at most half. */
+const UNATTENDED_MAX = 256;
 /** Fields without which a head cannot name its slices. */
 const VERSION_FIELDS = new Set(['etag', 'last-modified', 'content-encoding', 'vary']);
 
@@ -96,6 +99,7 @@ export class Fills {
   readonly #writer: FillWriter;
   readonly #running = new BriefMap<string, Fill>();
   readonly #all = new BriefMap<Key16, readonly Fill[]>();
+  readonly #unattended = new FairQueue(UNATTENDED_MAX);
   /** The number of changes by unsafe requests, and its value at the last one of each group of resources. */
   #changes = 0;
   readonly #changedAt = new Float64Array(CHANGE_GROUPS);
@@ -298,10 +302,10 @@ export class Fills {
   ): Fill {
     const { resolved, requester, replication } = request;
     const { deps, options } = this.#context;
-    const fill = new Fill(
+    const fill: Fill = new Fill(
       resolved.key16,
       ticket,
-      new Waiters(deps.clock, requester),
+      new Waiters(deps.clock, requester, () => this.#placeWithoutClient(fill, request)),
       lock ?? new Lock(deps.clock, options.collapseTimeoutMs),
       run,
       replication?.pace,
@@ -311,6 +315,7 @@ export class Fills {
     this.#all.set(fill.key16, [...this.#of(fill.key16), fill]);
     const { shared } = this;
     shared.add(fill.key16, 1);
+    void fill.outcome.then(({ kind }) => kind === 'uncacheable' && fill.waiters.unstorable());
     void fill.done.then((replica) => {
       shared.add(fill.key16, -1);
       fill.waiters.retain();
@@ -321,6 +326,19 @@ export class Fills {
       if (replica) this.onStored?.(request, replica);
     });
     return fill;
+  }
+
+  /** Returns a place for a fill to go on without a client, if the next one would profit from its response. */
+  #placeWithoutClient(
+    { key16, lock, result, invalidated }: Fill,
+    request: FillRequest,
+  ): SlotClaim | undefined {
+    const isOvertaken = lock.isReleased && !result;
+    const isFutile =
+      isOvertaken || invalidated || request.uncollapsed || this.cacheability.wasNotReusable(key16);
+    // Slices are cheap for the origin, and a download leaves several behind.
+    if (isFutile || isOwnRequest(request) || sliceOf(request.resolved.key)) return undefined;
+    return this.#unattended.take(request.requester.network);
   }
 
   async #run(fill: Fill, request: FillRequest): Promise<FillOutcome> {
@@ -497,18 +515,23 @@ export class Fills {
         this.#publish(fill, this.nameOf({ resolved, lines, stored: undefined }));
     }
     this.#context.partials.drop(key16);
-    return this.#writer.stream(fill, request, file ? this.slicer.cutHead(file, fetched, request, fill) : fetched, {
-      file,
-      originStatus: response.status,
-      headers,
-      names,
-      variant,
-      lifetimeMs,
-      bornAt: bornAtOf(policy, headers, fetched.receivedAt),
-      rule: lifetimeRuleOf(resolved.effectiveRules, policy, { status, headers }),
-      isReusable: end !== 'doubtful' && isReusable(policy, variant, headers),
-      end,
-    });
+    return this.#writer.stream(
+      fill,
+      request,
+      file ? this.slicer.cutHead(file, fetched, request, fill) : fetched,
+      {
+        file,
+        originStatus: response.status,
+        headers,
+        names,
+        variant,
+        lifetimeMs,
+        bornAt: bornAtOf(policy, headers, fetched.receivedAt),
+        rule: lifetimeRuleOf(resolved.effectiveRules, policy, { status, headers }),
+        isReusable: end !== 'doubtful' && isReusable(policy, variant, headers),
+        end,
+      },
+    );
   }
 }
 

@@ -34,7 +34,15 @@ export const isBeforeMove = ({ deps }: EdgeContext, { site, name }: Resolved): b
 export interface Sending
   extends Pick<
     OriginRequest,
-    'method' | 'fills' | 'isPassed' | 'isDispensable' | 'onLate' | 'signal' | 'queued' | 'interim'
+    | 'method'
+    | 'fills'
+    | 'isPassed'
+    | 'isDispensable'
+    | 'onLate'
+    | 'signal'
+    | 'queued'
+    | 'attendance'
+    | 'interim'
   > {
   readonly ticket: FetchTicket;
   /** The response that is revalidated. */
@@ -68,6 +76,7 @@ export async function fetchDirectly(
       onLate: how.onLate,
       signal: how.signal,
       queued: how.queued,
+      attendance: how.attendance,
       interim(status, hints) {
         if (status === 103) hintedAt.set(resolved.key16, demand.now());
         how.interim?.(status, hints);

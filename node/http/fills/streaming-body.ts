@@ -10,6 +10,8 @@ import type { Fields } from '../semantics/fields.ts';
 
 /** Maximum size of the part of a streaming body that is in memory, bytes. */
 export const WINDOW_BYTES = 1024 * 1024;
+/** Size up to which a body is fetched at full speed, bytes. Larger ones follow their fastest client, as slices do. */
+export const EAGER_BYTES_MAX = 8 * 1024 * 1024;
 /** Time for which readers wait for a write before they take its bytes from memory, real ms. */
 const WRITE_MS = 50;
 

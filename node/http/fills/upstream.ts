@@ -361,6 +361,7 @@ export class Upstream {
       onLate: staleIfError && !isDispensable ? late.resolve : undefined,
       signal: waiters.signal,
       queued: (claim) => waiters.queued(claim),
+      attendance: waiters,
       interim,
     });
     const firstByteMs = clock.monotonic() - startedAt;

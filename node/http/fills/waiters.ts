@@ -2,13 +2,29 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { SlotClaim } from '../../platform/fair-queue.ts';
 import { ABANDONED, type Requester } from '../admission/quotas.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';
-import { type StreamingBody, WINDOW_BYTES } from './streaming-body.ts';
+import type { Attendance } from '../origins/origin.ts';
+import type { Streaming } from './fill.ts';
+import { EAGER_BYTES_MAX, WINDOW_BYTES } from './streaming-body.ts';
 
 /** Time for a small body to arrive after its last client has left, real ms. Cancelling it costs a connection. */
 const GRACE_MS = 500;
+/** Maximum time for which a body is fetched without a client, real ms. A head has the timeout of its request. */
+const UNATTENDED_MS = 60_000;
 
-/** The clients, peers and background tasks that wait for one fill. Cancels the fetch when the last one leaves. */
-export class Waiters {
+/** The body of a fill, from its head on. */
+interface Arriving extends Pick<Streaming, 'body' | 'length' | 'end'> {
+  /** Size up to which it is worth finishing without a client, bytes. */
+  readonly worthBytes: number;
+  /** Monotonic ms. */
+  readonly since: number;
+}
+
+/**
+ * The clients, peers and background tasks that wait for one fill. Cancels the fetch when the last one leaves, unless the
+ * origin is already working on it. Otherwise a page that takes longer than clients wait would never be stored.
+ */
+export class Waiters implements Attendance {
+  readonly deserted = new Cancellation();
   /** Aborts when a client joins, whose request must not wait in the queue of background requests. */
   readonly unawaited = new Cancellation();
   readonly leader: Requester;
@@ -19,10 +35,17 @@ export class Waiters {
   /** Whether another network than the leader's has joined. */
   #isShared = false;
   #claim: SlotClaim | undefined;
-  #arriving: { readonly body: StreamingBody; readonly length: number | undefined } | undefined;
+  #arriving: Arriving | undefined;
   #isRetained = false;
+  #isSent = false;
+  readonly #takePlace: () => SlotClaim | undefined;
+  /** Set while the fill goes on without a client. */
+  #place: SlotClaim | undefined;
+  #cancelReview: (() => void) | undefined;
 
-  constructor(clock: Clock, leader: Requester) {
+  /** `takePlace` returns a place among the fills without a client, if this one may have it. */
+  constructor(clock: Clock, leader: Requester, takePlace: () => SlotClaim | undefined) {
+    this.#takePlace = takePlace;
     this.#clock = clock;
     this.leader = leader;
     this.add(leader);
@@ -36,6 +59,7 @@ export class Waiters {
     const { network, signal } = requester;
     const leave = this.#waiting.get(requester) ?? (() => this.remove(requester));
     this.#waiting.set(requester, leave);
+    this.#leavePlace();
     // A network that has used up its share must not delay others by being the first to request a resource.
     this.#claim?.share(network);
     this.#isShared ||= network !== this.leader.network;
@@ -50,8 +74,21 @@ export class Waiters {
   }
 
   /** Reports that the response head has arrived. */
-  streaming(body: StreamingBody, length: number | undefined): void {
-    this.#arriving = { body, length };
+  streaming(arriving: Pick<Streaming, 'body' | 'length' | 'end'>): void {
+    // A response that has outlasted its clients is expensive, and would probably outlast the next ones too.
+    const worthBytes = this.deserted.aborted ? EAGER_BYTES_MAX : WINDOW_BYTES;
+    this.#arriving = { ...arriving, worthBytes, since: this.#clock.monotonic() };
+    if (this.#place) this.#review();
+  }
+
+  sent(): void {
+    this.#isSent = true;
+  }
+
+  /** Reports a response that only a client could use. */
+  unstorable(): void {
+    this.#isSent = false;
+    if (this.#place) this.#review();
   }
 
   /** See `Requester.received`. */
@@ -62,6 +99,7 @@ export class Waiters {
   /** Prevents the cancellation from now on. */
   retain(): void {
     this.#isRetained = true;
+    this.#leavePlace();
     // A request outlives the fills of its slices, and its signal would keep all their bodies in memory.
     for (const [{ signal }, leave] of this.#waiting) signal?.removeEventListener('abort', leave);
   }
@@ -70,7 +108,19 @@ export class Waiters {
     const leave = this.#waiting.get(requester);
     if (leave) requester.signal?.removeEventListener('abort', leave);
     this.#waiting.delete(requester);
-    if (this.#isNeeded()) return;
+    this.#review();
+  }
+
+  /** Cancels a fill that nobody needs, or lets it go on without a client. */
+  #review(): void {
+    this.#leavePlace();
+    if (this.#isNeeded() || this.#cancellation.aborted) return;
+    this.#place = this.#isWorthFinishing() ? this.#takePlace() : undefined;
+    if (this.#place) {
+      if (this.#arriving) this.#cancelReview = this.#clock.after(GRACE_MS, () => this.#review());
+      else this.deserted.abort(ABANDONED);
+      return;
+    }
     const cancel = () => {
       if (!this.#isNeeded()) this.#cancellation.abort(ABANDONED);
     };
@@ -84,6 +134,18 @@ export class Waiters {
     if (this.#waiting.size > 1) return false;
     this.#cancellation.abort(ABANDONED);
     return true;
+  }
+
+  #leavePlace(): void {
+    this.#cancelReview?.();
+    this.#place?.release();
+    this.#place = undefined;
+  }
+
+  #isWorthFinishing(): boolean {
+    if (!this.#isSent || !this.#arriving) return this.#isSent;
+    const { body, length = body.length, end, worthBytes, since } = this.#arriving;
+    return end !== 'doubtful' && length <= worthBytes && this.#clock.monotonic() - since < UNATTENDED_MS;
   }
 
   #isNeeded(): boolean {

@@ -65,6 +65,7 @@ function copyOf(request: OriginRequest, settings: Settings, origins: readonly st
     signIn: request.signIn,
     network: request.network,
     queued: request.queued,
+    attendance: request.attendance,
     interim: request.interim,
     settings,
     origins,

@@ -182,6 +182,7 @@ export class ServerConnections {
       upgrade: request.upgrade,
       signIn: request.signIn,
       headersTimeout: this.#timeoutOf(request),
+      attendance: request.attendance,
       isForStore: request.fills !== undefined,
       onInfo: request.interim && forwardInterim(request.interim, request.body !== undefined),
     };

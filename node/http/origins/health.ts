@@ -11,7 +11,7 @@ import type { Condition, OriginRequest, OriginResponse } from './origin.ts';
 const ORIGINS_MAX = 4_096;
 /** Limit on new outages of one origin, so that an origin that fails every other request cannot flood the log. */
 const OUTAGES = { perSecond: 1 / 60, burst: 5 };
-/** Silence after which a cancelled request counts as a timeout, real ms. Clients may leave before any timeout. */
+/** Silence after which a request whose clients leave counts as a timeout, real ms. Clients may leave before any timeout. */
 const SILENT_MS = 10_000;
 /** Failures in a row after which clients get replicas and stale responses first. Unlike skipping, that risks nothing. */
 const FAILING_AFTER = 2;
@@ -148,7 +148,7 @@ export class OriginHealth {
   /** Records how a request ends. One with `onLate` counts as a timeout after `lateMs`, although it goes on. */
   watch(
     origin: string,
-    { isGrpc, onLate }: Pick<OriginRequest, 'isGrpc' | 'onLate'>,
+    { isGrpc, onLate, attendance }: Pick<OriginRequest, 'isGrpc' | 'onLate' | 'attendance'>,
     send: () => Promise<OriginResponse>,
     lateMs: number = ORIGIN_DEFAULTS.responseTimeoutMs,
   ): Promise<OriginResponse> {
@@ -164,14 +164,20 @@ export class OriginHealth {
       if (state.goodResponses === goodResponses && !hasFailed) this.#failed(state, reason, hangs);
       hasFailed = true;
     };
-    const cancel =
+    const cancelLate =
       onLate &&
       clock.after(lateMs, () => {
         failed('ORIGIN_TIMEOUT', true);
         onLate();
       });
+    const left = () => clock.monotonic() - startedAt >= SILENT_MS && failed('ORIGIN_TIMEOUT', true);
+    attendance?.deserted.addEventListener('abort', left);
+    const cancel = () => {
+      cancelLate?.();
+      attendance?.deserted.removeEventListener('abort', left);
+    };
     const responded = (response: OriginResponse) => {
-      cancel?.();
+      cancel();
       this.#responded(origin, state);
       if (UNAVAILABLE.has(response.status)) failed(`status ${response.status}`, response.status === 504);
       else {
@@ -181,15 +187,14 @@ export class OriginHealth {
       return response;
     };
     return new Promise<OriginResponse>((resolve) => resolve(send())).then(responded, (error) => {
-      cancel?.();
+      cancel();
       const failure = coded(error);
       // Any client can send a gRPC call to a healthy origin that does not speak HTTP/2.
       if (isGrpc && failure.data.proxyStatus !== 'connection_refused') throw error;
       if (UNREACHABLE.has(failure.code)) {
         failed(failure.code, failure.code === 'ORIGIN_TIMEOUT');
         if (state.responses === responses) this.#unreachable(origin, state, failure);
-      } else if (failure.code === 'CANCELLED' && clock.monotonic() - startedAt >= SILENT_MS)
-        failed('ORIGIN_TIMEOUT', true);
+      } else if (failure.code === 'CANCELLED') left();
       throw error;
     });
   }

@@ -13,6 +13,14 @@ import type { OriginOptions } from './options.ts';
 /** The network of background requests, such as prefetches and refreshes. */
 export const OWN_NETWORK = 'self';
 
+/** The clients of a request that may go on without them. */
+export interface Attendance {
+  /** Aborts when all have left before the response head. */
+  readonly deserted: Signal;
+  /** Called when the request is written to a connection. */
+  sent(): void;
+}
+
 export interface OriginRequest {
   readonly site: Site;
   readonly method: string;
@@ -43,6 +51,7 @@ export interface OriginRequest {
   readonly network?: string | undefined;
   /** Called if the request has to wait for a connection. */
   readonly queued?: ((claim: SlotClaim) => void) | undefined;
+  readonly attendance?: Attendance | undefined;
   /** Receives interim responses other than 101. 100 is among them only if the request has a body. */
   readonly interim?: ((status: number, headers: Fields) => void) | undefined;
 }

@@ -1,9 +1,12 @@
+import { once } from 'node:events';
 import { type OutgoingHttpHeaders, request, type ServerResponse } from 'node:http';
 import { connect as connectH2 } from 'node:http2';
 import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { StreamingBody } from '../../../node/http/fills/streaming-body.ts';
+import { Waiters } from '../../../node/http/fills/waiters.ts';
 import { MemoryMonitor } from '../../../node/platform/memory.ts';
 import { key16Of, type RegionId, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
@@ -16,6 +19,8 @@ import { type OriginUnderTest, startOrigin } from './origin.ts';
 const MIB = 1024 * 1024;
 const FRESH = { 'cache-control': 'max-age=60' };
 const [HOSTILE, OTHER, FRONT] = ['127.0.1.1', '127.0.2.1', '127.0.3.1'];
+/** Makes a request personal, so that nobody else could use its response. */
+const COOKIE = 'Cookie: session=1\r\n';
 const QUOTAS = { requests: 100, misses: 1_000, bandwidth: 1_000 * MIB };
 
 let origin: OriginUnderTest;
@@ -83,6 +88,13 @@ async function occupy(count: number): Promise<Socket[]> {
   await eventually(() => open.size + rejected('origin.connections')).toBe(count);
   return sockets;
 }
+/** Resets connections, and waits until the edge has noticed. */
+async function leave(sockets: readonly Socket[]): Promise<void> {
+  const removed = vi.spyOn(Waiters.prototype, 'remove');
+  for (const socket of sockets) socket.resetAndDestroy();
+  await eventually(() => removed.mock.calls.length).toBeGreaterThanOrEqual(sockets.length);
+  removed.mockRestore();
+}
 function ticketOf(path: string) {
   const key = `www.example${path}` as ResourceKey;
   return under.index.begin(key, key16Of(key, under.site.secret), under.site.id);
@@ -93,12 +105,12 @@ const fetchWithoutClient = (path: string) =>
 
 describe.runIf(hasLoopbackNetwork())('Abandoned requests', () => {
   it.each([
-    ['resets', head('/slow'), 1, 'resetAndDestroy'],
-    ['closes', head('/slow'), 1, 'destroy'],
+    ['resets', head('/slow', COOKIE), 1, 'resetAndDestroy'],
+    ['closes', head('/slow', COOKIE), 1, 'destroy'],
     ['leaves during a download', head('/large'), 1, 'resetAndDestroy'],
     [
       'leaves pipelined requests',
-      head('/slow1', 'Content-Length: 0\r\n') + head('/slow2'),
+      head('/slow1', `${COOKIE}Content-Length: 0\r\n`) + head('/slow2', COOKIE),
       2,
       'resetAndDestroy',
     ],
@@ -106,6 +118,7 @@ describe.runIf(hasLoopbackNetwork())('Abandoned requests', () => {
     await begin();
     const socket = attack(bytes);
     await eventually(() => open.size).toBe(count);
+    if (bytes.includes('/large')) await once(socket, 'data');
     socket[leave]();
     await eventually(() => open.size).toBe(0);
   });
@@ -114,11 +127,50 @@ describe.runIf(hasLoopbackNetwork())('Abandoned requests', () => {
     await begin();
     const { port } = await listenOn(under.edge, ONE);
     const session = connectH2(`https://127.0.0.1:${port}`, { rejectUnauthorized: false });
-    const stream = session.request({ ':path': '/slow' });
+    const stream = session.request({ ':path': '/slow', cookie: 'session=1' });
     await eventually(() => open.size).toBe(1);
     stream.close(8);
     await eventually(() => open.size).toBe(0);
     session.destroy();
+  });
+
+  it.each(['head', 'body'])('stores a page whose %s arrives after its client has left', async (late) => {
+    await begin();
+    const [socket] = await occupy(1);
+    const [response] = open;
+    if (late === 'body')
+      await Promise.all([once(socket!, 'data'), response?.writeHead(200, FRESH).write('a')]);
+    await leave([socket!]);
+    // A small body has had half a second in any case.
+    if (late === 'body') await sleep(1_000);
+    else response?.writeHead(200, FRESH);
+    response?.end('page');
+    await eventually(() => variantsOf('/slow0')).toBe(1);
+  });
+
+  it.each([
+    ['private', { 'cache-control': 'private' }],
+    ['large', { ...FRESH, 'content-length': 9 * MIB }],
+  ])('cancels a %s response that begins after its client has left', async (_, fields) => {
+    await begin();
+    await leave(await occupy(1));
+    expect(open.size).toBe(1);
+    for (const response of open) response.writeHead(200, fields).write('start');
+    await eventually(() => open.size).toBe(0);
+  });
+
+  it('keeps at most 128 fills of one network without their clients', async () => {
+    await begin({ options: { quotas: { ...QUOTAS, requests: 1_000 } } });
+    await leave(await occupy(140));
+    await eventually(() => open.size).toBe(128);
+  });
+
+  it('ends a fill that has not reached the origin', async () => {
+    await begin({ originOptions: { connections: 1 } });
+    await leave(await occupy(3));
+    for (const response of open) response.end();
+    await get('/a');
+    expect(origin.seen).toHaveLength(2);
   });
 
   it('cancels a large body that a conditional request does not need', async () => {
@@ -131,9 +183,10 @@ describe.runIf(hasLoopbackNetwork())('Abandoned requests', () => {
     await begin();
     const sockets = await occupy(2);
     const copied = fetchWithoutClient('/slow0');
-    for (const socket of sockets) socket.resetAndDestroy();
+    await leave(sockets);
+    for (const response of open) response.writeHead(200, { ...FRESH, 'content-length': 9 * MIB }).write('x');
     await eventually(() => open.size).toBe(1);
-    for (const response of open) response.writeHead(200, FRESH).end();
+    for (const response of open) response.end(Buffer.alloc(9 * MIB - 1));
     expect(await copied).toMatchObject({ status: 200 });
   });
 });
@@ -191,6 +244,7 @@ describe.runIf(hasLoopbackNetwork())('Quotas', () => {
     expect(await get('/a', '127.0.1.2')).toMatchObject({ status: 429, retry: '1' });
     expect((await get('/b')).status).toBe(200);
     for (const socket of sockets) socket.resetAndDestroy();
+    for (const response of open) response.end();
     await eventually(async () => (await get('/a', HOSTILE)).status).toBe(200);
   });
 

@@ -96,6 +96,7 @@ export class OriginConnection implements ResponseSink {
     this.#awaitHead(headersTimeout);
     call.connection = this;
     socket.ref().write(head, 'latin1');
+    call.request.attendance?.sent();
     if (!body) return;
     let isWriting = true;
     const stop = writeBody(socket, body, length, {

@@ -5,6 +5,7 @@ import { WholeBody } from '../../messages/origin-body.ts';
 import type { OriginCall, RawResponse, Tunnel } from '../../messages/origin-call.ts';
 import { ownCopy, pooledCopy } from '../../messages/piece-pool.ts';
 import { forEachLine } from '../../semantics/fields.ts';
+import type { Attendance } from '../origin.ts';
 import type { ParsedResponseHead } from './response-head.ts';
 
 /** Shared reason for aborts, which saves a stack trace for each. */
@@ -17,6 +18,7 @@ export interface PooledCall extends OriginCall {
   readonly headersTimeout: number;
   /** Whether the body will probably be written to the store, which recycles its pieces. */
   readonly isForStore?: boolean;
+  readonly attendance?: Pick<Attendance, 'sent'> | undefined;
   /** Receives interim responses. */
   readonly onInfo: ((status: number, headers: string[]) => void) | undefined;
 }
