@@ -182,6 +182,8 @@ class Routes {
   readonly #parts: RpcParts;
   readonly #dispatcher: Dispatcher;
   readonly #closing = new AbortController();
+  /** The open responses of `GET /events`. */
+  readonly #streams = new Set<ServerResponse>();
 
   constructor(parts: RpcParts, dispatcher: Dispatcher) {
     this.#parts = parts;
@@ -190,6 +192,7 @@ class Routes {
 
   close(): void {
     this.#closing.abort();
+    for (const stream of this.#streams) stream.end();
   }
 
   failed(response: ServerResponse, thrown: unknown): void {
@@ -206,13 +209,12 @@ class Routes {
       case 'POST /rpc':
         return this.#call(request, response, isReadOnly);
       case 'GET /events': {
-        if (events.listeners >= STREAMS_MAX)
+        if (this.#streams.size >= STREAMS_MAX)
           throw new PresageError('PEER_BUSY', `${STREAMS_MAX} event streams are already open`);
         const types = new URL(request.url ?? '/', 'http://local').searchParams.get('types') ?? '';
         streamEvents(request, response, events, types.split(',').filter(Boolean), isReadOnly);
-        const end = () => response.end();
-        this.#closing.signal.addEventListener('abort', end);
-        response.once('close', () => this.#closing.signal.removeEventListener('abort', end));
+        this.#streams.add(response);
+        response.once('close', () => this.#streams.delete(response));
         return;
       }
       case 'GET /metrics':

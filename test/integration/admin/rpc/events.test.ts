@@ -146,10 +146,13 @@ describe('RPC server', () => {
   });
 
   it('returns 503 above the maximum number of event streams', async () => {
+    // The daemon listens to its own events too.
+    events.subscribe(() => undefined);
     const streams = await Promise.all(Array.from({ length: STREAMS_MAX }, () => stream('/events')));
+    expect(events.listeners).toBe(STREAMS_MAX + 1);
     expect((await get('/events')).status).toBe(503);
     for (const one of streams) one.stop();
-    await expect.poll(() => events.listeners).toBe(0);
+    await expect.poll(() => events.listeners).toBe(1);
     (await stream('/events')).stop();
   });
 });
