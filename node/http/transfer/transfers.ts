@@ -5,7 +5,7 @@ import { coded, type ErrorCode, PresageError } from '../../../protocol/core/erro
 import type { BlobHash, PopId } from '../../../protocol/core/ids.ts';
 import type { ChunkRequest } from '../../../protocol/core/ports/blobs.ts';
 import type { Transfers } from '../../../protocol/core/ports/transfers.ts';
-import { untilTick } from '../../../protocol/core/ports/waiting.ts';
+import { unlessCancelled, untilTick } from '../../../protocol/core/ports/waiting.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import type { Endpoint } from '../../config/units.ts';
 import { publishReport } from '../../platform/thread-report.ts';
@@ -124,7 +124,7 @@ export class HttpsTransfers implements Transfers {
         (isReady) => isReady && forwardable(),
         () => undefined,
       );
-    const outcome = await until(fetching, signal);
+    const outcome = await unlessCancelled(fetching, signal);
     const failure = typeof outcome === 'number' ? undefined : outcome;
     const isProblem = failure?.code === 'TRANSFER_UNREACHABLE' || failure?.code === 'TRANSFER_IDENTITY';
     if (isProblem) this.#problems.set(pop, failure.code);
@@ -195,15 +195,4 @@ export class HttpsTransfers implements Transfers {
 function addressOf(multiaddr: string): Endpoint {
   const [, , host = '', , port] = multiaddr.split('/');
   return { host, port: Number(port) };
-}
-
-/** Waits for `work`, but throws `CANCELLED` as soon as the signal aborts. */
-function until<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-  if (!signal) return work;
-  return new Promise((resolve, reject) => {
-    const cancel = () => reject(new PresageError('CANCELLED'));
-    if (signal.aborted) cancel();
-    signal.addEventListener('abort', cancel, { once: true });
-    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', cancel));
-  });
 }

@@ -262,9 +262,9 @@ export class Mesh {
     return this.#connections.has(peer);
   }
 
-  /** Connects to a peer if necessary, which reveals its profile. Throws `PEER_UNKNOWN`. */
+  /** Connects to a peer if necessary, which reveals its profile. Throws `PEER_UNKNOWN` or `PEER_TIMEOUT`. */
   async reach(peer: PopId): Promise<void> {
-    await this.#requests.connect(peer, DIAL_MS);
+    await this.#requests.connect(peer, { deadlineMs: DIAL_MS });
   }
 
   /** Sends a broadcast to every known PoP and returns their number. Sends nothing if it might not reach one of them. */

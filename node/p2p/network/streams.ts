@@ -9,6 +9,7 @@ import type {
   Negotiation,
   StreamProtocol,
 } from '../../../protocol/core/ports/streams.ts';
+import { atMost, unlessCancelled } from '../../../protocol/core/ports/waiting.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { CallSlots } from './call-slots.ts';
 import { StreamClient } from './stream-client.ts';
@@ -69,7 +70,7 @@ export class RequestStreams implements ByteStreams, Negotiation {
       if (request.length > protocol.request.maxBytes) {
         throw new PresageError('WIRE_TOO_LARGE', `${protocol.id}: a request of ${request.length} bytes`);
       }
-      const connection = await this.#connect(peer);
+      const connection = await this.#connect(peer, options);
       if (!this.speaks(peer, protocol.id))
         throw new PresageError('PEER_INCOMPATIBLE', `the peer does not speak ${protocol.id}`);
       const deadlineMs = options.deadlineMs - (clock.monotonic() - began);
@@ -114,10 +115,10 @@ export class RequestStreams implements ByteStreams, Negotiation {
     return true;
   }
 
-  async connect(peer: PopId, deadlineMs: number): Promise<number> {
+  async connect(peer: PopId, options: CallOptions): Promise<number> {
     const began = this.#deps.clock.monotonic();
-    await this.#connect(peer);
-    return deadlineMs - (this.#deps.clock.monotonic() - began);
+    await this.#connect(peer, options);
+    return options.deadlineMs - (this.#deps.clock.monotonic() - began);
   }
 
   speaks(peer: PopId, id: string): boolean {
@@ -152,12 +153,14 @@ export class RequestStreams implements ByteStreams, Negotiation {
     return this.#deps.connectionsTo(peer).find(({ status }) => status === 'open');
   }
 
-  async #connect(peer: PopId): Promise<Connection> {
+  async #connect(peer: PopId, { deadlineMs, signal }: CallOptions): Promise<Connection> {
     const present = this.#connectionTo(peer);
     if (present) return present;
-    await this.#deps.reach(peer);
+    // Let the dial outlast the call. Otherwise, calls with short deadlines would never reach a distant peer.
+    const dialed = this.#deps.reach(peer).then(() => true);
+    const isDialed = await atMost(this.#deps.clock, deadlineMs, unlessCancelled(dialed, signal));
     const made = this.#connectionTo(peer);
-    if (!made) throw new PresageError('PEER_UNKNOWN');
+    if (!made) throw new PresageError(isDialed ? 'PEER_UNKNOWN' : 'PEER_TIMEOUT');
     return made;
   }
 

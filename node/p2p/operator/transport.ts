@@ -2,6 +2,7 @@ import type { KeyObject } from 'node:crypto';
 import type { Libp2p } from '@libp2p/interface';
 import { OPERATOR_PROTOCOL, OUTCOME } from '../../../protocol/admin/operator/orders.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
+import { unlessCancelled } from '../../../protocol/core/ports/waiting.ts';
 import { systemClock } from '../../platform/clock.ts';
 import { createCallingNode } from '../joining/relays.ts';
 import { callOnce } from '../network/single-calls.ts';
@@ -18,7 +19,7 @@ export async function openTransport(key: KeyObject): Promise<OperatorTransport> 
     const next = () => node.dial(address, options);
     const dialed = (lastDials.get(peer) ?? Promise.resolve()).then(next, next);
     lastDials.set(peer, dialed);
-    return dialed;
+    return unlessCancelled(dialed, options?.signal);
   };
   return {
     clock: systemClock,

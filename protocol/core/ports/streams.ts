@@ -23,7 +23,7 @@ export const streamProtocol = <Request, Reply>(
 ): StreamProtocol<Request, Reply> => protocol;
 
 export interface CallOptions {
-  /** Real ms until the call fails with `PEER_TIMEOUT`. */
+  /** Real ms until the call fails with `PEER_TIMEOUT`, including the time to connect. */
   readonly deadlineMs: number;
   readonly signal?: AbortSignal;
   /** Whether the request also goes to the peer's other connections, which may lead to a clone. One reply counts. */
@@ -71,12 +71,18 @@ export interface ByteStreams {
 
 /** What a network knows about the releases of its peers. */
 export interface Negotiation {
-  /** Connects to a peer if necessary. Returns the part of `deadlineMs` that is left. Throws `PEER_UNKNOWN`. */
-  connect(peer: PopId, deadlineMs: number): Promise<number>;
+  /**
+   * Connects to a peer if necessary. Returns the part of `deadlineMs` that is left. Throws `PEER_UNKNOWN`,
+   * `PEER_TIMEOUT` or `CANCELLED`.
+   */
+  connect(peer: PopId, options: CallOptions): Promise<number>;
   speaks(peer: PopId, id: string): boolean;
 }
 
-const SAME_RELEASE: Negotiation = { connect: async (_peer, deadlineMs) => deadlineMs, speaks: () => true };
+const SAME_RELEASE: Negotiation = {
+  connect: async (_peer, { deadlineMs }) => deadlineMs,
+  speaks: () => true,
+};
 
 /** Encodes and checks the messages of all calls, over any network. */
 export function typedStreams(network: ByteStreams, negotiation: Negotiation = SAME_RELEASE): Streams {
@@ -88,9 +94,7 @@ export function typedStreams(network: ByteStreams, negotiation: Negotiation = SA
   return {
     async call(peer, protocol, request, options) {
       // With a single version, there is nothing to choose, and the network refuses a peer that lacks it.
-      const deadlineMs = protocol.older
-        ? await negotiation.connect(peer, options.deadlineMs)
-        : options.deadlineMs;
+      const deadlineMs = protocol.older ? await negotiation.connect(peer, options) : options.deadlineMs;
       const version = protocol.older ? versionFor(peer, protocol) : protocol;
       if (!version) throw new PresageError('PEER_INCOMPATIBLE', `the peer does not speak ${protocol.id}`);
       const encoded = version.request.encode(request);

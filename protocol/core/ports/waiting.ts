@@ -1,3 +1,4 @@
+import { PresageError } from '../errors.ts';
 import type { Clock } from './clock.ts';
 
 /** Runs `work` for the items in their order, `limit` at a time. After an error, starts no more, and throws it at the end. */
@@ -23,6 +24,17 @@ export function atMost<T>(clock: Clock, ms: number, promise: Promise<T>): Promis
   const late = Promise.withResolvers<undefined>();
   const cancel = clock.after(ms, () => late.resolve(undefined));
   return Promise.race([promise, late.promise]).finally(cancel);
+}
+
+/** Waits for `work`, but throws `CANCELLED` as soon as the signal aborts. */
+export function unlessCancelled<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  if (!signal) return work;
+  return new Promise((resolve, reject) => {
+    const cancel = () => reject(new PresageError('CANCELLED'));
+    if (signal.aborted) cancel();
+    signal.addEventListener('abort', cancel, { once: true });
+    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', cancel));
+  });
 }
 
 /** Resolves after `ms` of real time. */
