@@ -51,6 +51,7 @@ describe('Presets', () => {
     ['conda', '/c/noarch/a-1-0.conda', '30d'],
     ['conda', '/t/secret/c/noarch/a-1-0.conda', 'bypass'],
     ['cargo', '/do/wn/download', '30s'],
+    ['cargo', '/crates.example.net/do/wn/download', '30s'],
     ['cargo', '/api/v1/crates/a/1.0.0/download', '30d'],
     ['cargo', '/api/v1/crates?q=a', 'bypass'],
     ['go', '/m.test/a/@v/v1.2.3.info', '30d'],
@@ -155,6 +156,19 @@ describe('Watched indexes', () => {
     ['apt', '/debian/dists/stable/InRelease /flat/Release', '/pool/a.deb /dists/a/InRelease?b'],
     ['npm', '/a /@s%2Fa', '/a/-/a-1.0.0.tgz /-/ping /a?write=true'],
     ['oci', '/v2/a/b/manifests/v1', '/v2/a/manifests/sha256:1 /v2/a/blobs/sha256:1'],
+    [
+      'cargo',
+      '/se/rd/serde /do/wn/download /crates.io-index/3/s/syn /v1.2.3/index/1/a',
+      '/index/config.json /crates/a-1.0.0.crate /api/v1/crates/a/1.0.0/download /index/ /dist/rust.tar.xz',
+    ],
+    ['apt', '/deb.example.net/dists/1.0/InRelease', '/deb.example.net/pool/a.deb'],
+    ['conda', '/conda.example.net/noarch/repodata.json', '/conda.example.net/noarch/a-1-0.conda'],
+    ['go', '/go.example.net/m.test/a/@v/list', '/go.example.net/m.test/a/@v/v1.0.0.zip'],
+    ['maven', '/repo.example.net/a.b/maven-metadata.xml', '/repo.example.net/a.b/1.0/a.b-1.0.jar'],
+    ['npm', '/npm.example.net/a.js', '/npm.example.net/a.js/-/a.js-1.0.0.tgz'],
+    ['oci', '/v2/hub.example.net/a/manifests/1.0', '/v2/hub.example.net/a/blobs/sha256:1'],
+    ['pypi', '/pypi.example.net/simple/a.b/', '/pypi.example.net/packages/a.b-1.0.tar.gz'],
+    ['rpm', '/9.4/os/repodata/repomd.xml', '/9.4/os/Packages/a-1.0.rpm'],
   ])('of %s are %s', (preset, watched, others) => {
     const site = read({ preset });
     const paths = `${watched} ${others}`.split(' ');
