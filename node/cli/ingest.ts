@@ -1,7 +1,7 @@
 import { resolve } from 'node:path';
 import { PresageError } from '../../protocol/core/errors.ts';
 import type { RpcCaller } from '../admin/rpc/client.ts';
-import { inputLines, LogAccount } from '../ingest/logs/account.ts';
+import { type InputReport, inputLines, LogAccount } from '../ingest/logs/account.ts';
 import type { LogEntry } from '../ingest/logs/formats/entry.ts';
 import { type LogFormat, readLog, readLogFile } from '../ingest/logs/log-reader.ts';
 import { type CommandIo, counted, jsonText, printable } from '../platform/terminal.ts';
@@ -14,6 +14,8 @@ const SHOWN_MAX = 10;
 const PROGRESS_MS = 500;
 /** Time limit of a call, ms. The daemon may be busy with forecasts. */
 const CALL_MS = 120_000;
+const NAME_THE_HOST =
+  'If the lines have no host name, give one with `--host`. It must be a host of a site in `presage sites`.';
 
 export interface IngestOptions extends DaemonOptions {
   readonly host?: string;
@@ -91,6 +93,9 @@ export async function ingest(
     progress.report(
       `warning: ${[...missedBy].join(', ')} did not get all past requests; a forecast counts if most PoPs have them`,
     );
+  const unknown = reasons.get('HTTP_UNKNOWN_SITE');
+  if (unknown && total.accepted > 0 && !options.json)
+    progress.report(`warning: ${counted(unknown, 'request')} had no known site. ${NAME_THE_HOST}`);
   const input = account.report();
   for (const warning of options.json ? [] : input.warnings) progress.report(`warning: ${warning}`);
   progress.end();
@@ -107,7 +112,20 @@ export async function ingest(
   if (total.read === 0 && total.malformed > 0) {
     throw new PresageError('INPUT_MALFORMED', `${files.join(', ')}: no line could be read`);
   }
+  if (total.read > 0 && total.accepted === 0)
+    throw new PresageError('INPUT_UNUSED', `${files.join(', ')}: no request counts as demand`, {
+      remedy: remedyFor(reasons, input),
+    });
   return 0;
+}
+
+/** Returns the remedy for a log of which nothing counts, if there is a better one than that of `INPUT_UNUSED`. */
+function remedyFor(refusals: ReadonlyMap<string, number>, { leftOut }: InputReport): string | undefined {
+  if (refusals.has('HTTP_UNKNOWN_SITE')) return NAME_THE_HOST;
+  if (refusals.has('MAILBOX_FULL')) return 'The daemon is busy. Try again later.';
+  if (leftOut.some(({ reason }) => reason === 'bypass'))
+    return 'Give `--include-bypassed` to count the requests that bypassed the cache.';
+  return undefined;
 }
 
 /** Shows progress in one line that it overwrites, if standard error is a terminal. */

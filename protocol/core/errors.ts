@@ -362,6 +362,10 @@ export const ERRORS = {
     'A line of input could not be read.',
     'Correct the line in the message. docs/reference/logs.md lists the formats and the names of their fields.',
   ],
+  INPUT_UNUSED: [
+    'No request in a log counts as demand.',
+    'Give a log of clients with successful GET requests. If its lines name no site of the charter, name one with `--host`.',
+  ],
   INPUT_UNREADABLE: [
     'A file that a command needs is missing or cannot be read.',
     'Check the path in the message, and the permissions of the file.',

@@ -224,6 +224,22 @@ describe('ingest', () => {
     expect(err).toBe(`${plain}:4501: not in a known log format\n`);
   });
 
+  it('fails if no request counts, and names the option that helps', async () => {
+    const hostless = await run(['ingest', '-'], { stdin: LINE });
+    expect([hostless.code, hostless.err]).toEqual([1, expect.stringMatching(/INPUT_UNUSED: .*--host/)]);
+    expect(hostless.out).toContain('0 accepted, 1 refused');
+    const wrong = await run(['ingest', '-', '--host', 'other.example', '--json'], { stdin: LINE });
+    expect([wrong.code, JSON.parse(wrong.err).error.remedy]).toEqual([1, expect.stringContaining('--host')]);
+    const bypassed = await run(['ingest', '-'], { stdin: `${LINE.trimEnd()} BYPASS\n` });
+    expect([bypassed.code, bypassed.err]).toEqual([1, expect.stringContaining('--include-bypassed')]);
+    expect((await run(['ingest', '-'], { stdin: '' })).code).toBe(0);
+  });
+
+  it('warns if only some requests are for an unknown site', async () => {
+    const { code, err } = await run(['ingest', '-'], { stdin: LINE + LINE });
+    expect([code, err]).toEqual([0, expect.stringMatching(/^warning: .*--host/)]);
+  });
+
   it('prints no counts if no daemon runs', async () => {
     const { code, out, err } = await run(['ingest', '-', '--data-dir', join(directory, 'none')], {
       stdin: LINE,
