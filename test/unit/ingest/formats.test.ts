@@ -98,6 +98,50 @@ describe('A log', () => {
     expect(await read(line, format as LogFormat)).toEqual([expected]);
   });
 
+  it('of Akamai tells which requests were not cacheable', async () => {
+    const rows = ['1', '0'].map((cacheable) => ({
+      ...akamai,
+      reqPath: 'a?b=1',
+      cacheStatus: '0',
+      cacheable,
+    }));
+    const table = [Object.keys(rows[0]!), ...rows.map(Object.values)].join('\n');
+    for (const text of [rows.map((row) => JSON.stringify(row)).join('\n'), table])
+      expect(await read(text)).toEqual([ENTRY, { ...ENTRY, route: 'bypass' }]);
+  });
+
+  const nexus = (numbers: string, thread = ' [qtp17-42]') =>
+    `192.0.2.7 - jane doe [${TIME}] "GET /a?b=1 HTTP/1.1" 200 ${numbers} "Apache-Maven/3.9 (Java 21)"${thread}`;
+  it.each<[LogFormat, string]>([
+    ['auto', nexus('- 5 31')],
+    ['auto', nexus('0 5 31')],
+    ['auto', `nexus-1  | ${nexus('- 5 31')}`],
+    ['auto', nexus('5 31')],
+    ['auto', nexus('5 31', '')],
+    // Apache with two further numbers
+    ['auto', nexus('5 700 31', '')],
+    ['nexus', nexus('- 5 31', '')],
+    ['nexus', `nexus-1  | ${nexus('5 31')}`],
+  ])('like that of Nexus has the size of the response with the format %s: %s', async (format, line) => {
+    expect(await read(line, format)).toEqual([{ ...ENTRY, host: '' }]);
+  });
+
+  it.each([
+    [`${ISO}|5e1f0c2a|192.0.2.7|anonymous|GET|/libs/a.jar|200|-1|5|31|Gradle/8.5 (a|b)`, 5],
+    [`${ISO}||192.0.2.7|ci|GET|libs/a.jar|200|0|-1|31|`, 0],
+    ['20150517100503|31|REQUEST|192.0.2.7|anonymous|GET|/libs/a.jar|HTTP/1.1|200|5', 5],
+  ])('of Artifactory has the URL that clients request: %s', async (line, bytes) => {
+    for (const format of ['auto', 'artifactory'] as const)
+      expect(await read(line, format)).toEqual([
+        { ...ENTRY, host: '', url: '/artifactory/libs/a.jar', bytes },
+      ]);
+  });
+
+  it('of the requests that Artifactory itself sends is no demand', async () => {
+    const line = `${ISO}|5e1f0c2a|central|ci|GET|https://a.example/a.jar|200|0|5|31`;
+    expect(await read(line)).toEqual(['not in a known log format']);
+  });
+
   it('marks the requests at a shield, which would count twice', async () => {
     expect(await read(`${azure('MISS', false)}\n${fastly('MISS', false)}`)).toEqual(
       Array(2).fill({ ...ENTRY, route: 'shield' }),

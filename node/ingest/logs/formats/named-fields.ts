@@ -60,6 +60,8 @@ const NAMES = {
   cache: names(
     'cache upstream_cache_status cache_status CacheCacheStatus response_state properties.cacheStatus',
   ),
+  /** 0 if Akamai may not store the response. Its `cacheStatus` is 0 for a miss too. */
+  isCacheable: names('cacheable'),
   /** False at a shield. */
   isEdge: names('fastly_is_edge properties.isReceivedFromClient'),
 };
@@ -144,7 +146,7 @@ export function entryOfRow(row: LogRow, defaultHost: string): LogEntry | string 
       status: countOf(pick(row, 'status')),
       bytes: countOf(pick(row, 'bytes')),
       referer: pick(row, 'referer'),
-      route: pick(row, 'isEdge')?.toLowerCase() === 'false' ? 'shield' : routeOf(result),
+      route: isFalse(row, 'isEdge') ? 'shield' : isFalse(row, 'isCacheable') ? 'bypass' : routeOf(result),
     },
     defaultHost,
   );
@@ -152,6 +154,8 @@ export function entryOfRow(row: LogRow, defaultHost: string): LogEntry | string 
     ? { ...entry, unknownResult: result }
     : entry;
 }
+
+const isFalse = (row: LogRow, field: LogField): boolean => /^(?:false|0)$/i.test(pick(row, field) ?? '');
 
 /** Completes a path that Akamai or apt-cacher-ng has logged. `*`, `host:443` and other schemes are no paths. */
 function withSlash(text: string, host: string | undefined): string {

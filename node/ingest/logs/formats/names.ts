@@ -10,6 +10,8 @@ export const LOG_FORMATS = [
   'bunny',
   'lancache',
   'nginx-proxy-manager',
+  'nexus',
+  'artifactory',
   'csv',
   'tsv',
 ] as const;

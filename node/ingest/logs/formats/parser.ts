@@ -1,10 +1,11 @@
 import { parseAws } from './aws.ts';
 import { NOT_COMBINED, parseCombined } from './combined.ts';
-import type { LogEntry, Parse } from './entry.ts';
+import { isClientAddress, type LogEntry, type Parse } from './entry.ts';
 import { parseHaproxy } from './haproxy.ts';
 import { parseJsonLine } from './json-lines.ts';
 import { parseMapping } from './mapping.ts';
 import { isNamedFormat, type LogFormat, type NamedFormat } from './names.ts';
+import { NEXUS_LINE, parseArtifactory, parseNexus } from './repositories.ts';
 import { parseSquid, SQUID_LINE } from './squid.ts';
 import { parseTableHeader, parseTableRow } from './table.ts';
 import { templateParser } from './template.ts';
@@ -61,9 +62,15 @@ export const parseLine: Parse = behindPrefix((line, defaultHost) => {
   if (BUNNY_LINE.test(line)) return parseBunny(line, defaultHost);
   if (LANCACHE_LINE.test(line)) return parseLanCache(line, defaultHost);
   if (PROXY_MANAGER_LINE.test(line)) return parseProxyManager(line, defaultHost);
+  if (NEXUS_LINE.test(line) && isClientAddress(line)) return parseNexus(line, defaultHost);
   const result = parseCombined(line, defaultHost);
   if (result !== NOT_COMBINED) return result;
-  return parseAws(line, defaultHost) ?? parseHaproxy(line, defaultHost) ?? UNKNOWN;
+  return (
+    parseAws(line, defaultHost) ??
+    parseHaproxy(line, defaultHost) ??
+    parseArtifactory(line, defaultHost) ??
+    UNKNOWN
+  );
 });
 
 const noHeader = () => 'no header line with time, client and url before this one';
@@ -79,6 +86,10 @@ const PARSERS: Readonly<Record<NamedFormat, Parse>> = {
   bunny: parseBunny,
   lancache: behindPrefix(parseLanCache),
   'nginx-proxy-manager': behindPrefix(parseProxyManager),
+  nexus: behindPrefix(parseNexus),
+  artifactory: behindPrefix(
+    (line, host) => parseArtifactory(line, host) ?? 'not a line of the request log of Artifactory',
+  ),
   w3c: () => 'no #Fields line before this one',
   csv: noHeader,
   tsv: noHeader,
