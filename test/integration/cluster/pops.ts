@@ -193,7 +193,7 @@ export class DocumentCluster {
         },
       },
       {
-        connect: async (_peer, deadlineMs) => deadlineMs,
+        connect: async (_peer, { deadlineMs }) => deadlineMs,
         speaks: (_peer, id) => this.spreads || id === DOCUMENT_PROTOCOL.id,
       },
     );

@@ -41,7 +41,8 @@ describe('A call to a peer that is still being dialed', () => {
     const { address } = await mutePeer();
     const transport = await openTransport(newKey());
     onTestFinished(() => transport.close());
-    const call = (timeoutMs: number) => transport.send(address, [], timeoutMs).catch(() => timeoutMs);
+    const call = (timeoutMs: number) =>
+      transport.send(address, [new Uint8Array(), new Uint8Array()], timeoutMs).catch(() => timeoutMs);
     expect(await Promise.race([call(60_000), call(1)])).toBe(1);
   });
 });
