@@ -17,6 +17,12 @@ import { decodeEntry, diskAt, IN_BLOB, segmentAt, UNIT, unitAt } from './segment
 import { logName } from './segments/segment.ts';
 import { type EntryPlace, EntryRows } from './segments/table.ts';
 
+/**
+ * Maximum number of variants of a resource that a thread reads. It reads all of them for each request that none of its
+ * copies matches, while the owner keeps them in memory. Six cover both schemes with no coding, gzip and Brotli.
+ */
+export const READ_VARIANTS_MAX = 6;
+
 /** What another thread needs to read the store. */
 export interface StorePlace {
   readonly entries: EntryTableMemory;
@@ -62,11 +68,13 @@ export class StoreView {
     return this.#placesOf(key16).length > 0;
   }
 
-  /** Returns the variants of a resource, or none if one of them has moved, is not written yet, or is damaged. */
+  /** Returns the variants of a resource, or none if they are too many, or one has moved, is not written yet, or is damaged. */
   async read(key16: Key16): Promise<readonly FoundReplica[]> {
     const found: FoundReplica[] = [];
     try {
-      for (const place of this.#placesOf(key16)) {
+      const places = this.#placesOf(key16);
+      if (places.length > READ_VARIANTS_MAX) return [];
+      for (const place of places) {
         const { position, units } = place;
         const path = `${this.#folders[diskAt(position)]}/${logName(segmentAt(position))}`;
         const calls = this.#calls[diskAt(position)]!;

@@ -9,6 +9,7 @@ import { gunzipSync } from 'node:zlib';
 import type { Client } from 'undici';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../node/admin/rpc/methods/methods.ts';
+import { READ_VARIANTS_MAX } from '../../node/storage/store-view.ts';
 import { http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin } from '../e2e/origin.ts';
 import { connectToEachThread, get } from '../support/thread-clients.ts';
@@ -110,6 +111,34 @@ describe.skipIf(process.platform !== 'linux')('A daemon with two HTTP threads', 
         await change(path);
         for (const client of [second, first]) await read(client, path);
       }
+    expect(await daemon.stop()).toBe(0);
+  });
+
+  it('lets them relay a resource with many variants, instead of reading all of these for each request', async () => {
+    const origin = createServer(({ headers }, response) =>
+      response
+        .writeHead(200, { 'cache-control': 'max-age=600', vary: 'User-Agent' })
+        .end(headers['user-agent']),
+    ).listen(0, '127.0.0.1');
+    await once(origin, 'listening');
+    onTestFinished(() => void origin.close());
+    const { port } = origin.address() as AddressInfo;
+    const flags = ['--origin', `http://127.0.0.1:${port}`, '--http-threads', '2'];
+    const daemon = await startDaemon(join(directory, 'variants'), flags);
+    const states = async () => (await daemon.rpc<Result<'status'>>('status')).httpThreads;
+    const [first, second] = (await connectToEachThread(daemon.ready.http ?? '', states)) as [Client, Client];
+    const agents = Array.from({ length: 2 * READ_VARIANTS_MAX }, (_, at) => `browser/${at}`);
+    const read = async (client: Client, agent: string) => {
+      const { body, headers } = await get(client, PATH, { 'user-agent': agent });
+      expect(String(body)).toBe(agent);
+      return headers['cache-status'];
+    };
+    for (const agent of agents) await expect.poll(() => read(first, agent)).toMatch(/hit; ttl/);
+    for (const agent of agents) expect(await read(second, agent)).toMatch(/hit; ttl/);
+    const hits = async () => (await states())[1]?.hits ?? 0;
+    expect(await hits()).toBe(0);
+    // A popular variant still becomes a copy.
+    await expect.poll(() => read(second, 'browser/0').then(hits)).toBeGreaterThan(0);
     expect(await daemon.stop()).toBe(0);
   });
 

@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { hasFileTrait, namesFile } from '../../../protocol/sites/file-types.ts';
 import { isCompressible } from './codings.ts';
 import { type Fields, firstOf, linesOf } from './fields.ts';
@@ -34,10 +35,17 @@ export const lacksOffer = (
 /** Returns the canonical Accept-Encoding with which a variant was fetched, if it varies by that header. */
 export const offerOf = (variant: string): string | undefined => OFFER.exec(variant)?.[1];
 
-const withOffer =
-  (lines: RequestLines, offer: string): RequestLines =>
-  (name) =>
-    name === 'accept-encoding' ? [offer] : lines(name);
+const widened = new WeakMap<RequestLines, Map<string, RequestLines>>();
+
+/** Returns the same function for the same arguments, because the parts of variant keys are remembered by it. */
+function withOffer(lines: RequestLines, offer: string): RequestLines {
+  const byOffer = getOrCreate(widened, lines, () => new Map<string, RequestLines>());
+  return getOrCreate(
+    byOffer,
+    offer,
+    () => (name: string) => (name === 'accept-encoding' ? [offer] : lines(name)),
+  );
+}
 
 export interface CodedResponse {
   readonly status: number;

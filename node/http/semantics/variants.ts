@@ -71,20 +71,44 @@ export function variantFor(
 ): string {
   const mismatches = mismatchesOf(lines, response, names);
   const personal = personalOf(lines, names);
-  if (personal.length === 0) return variantOf(names, lines) + particularPartOf(mismatches);
+  if (personal.length === 0)
+    return (
+      variantOf(names, lines) +
+      (mismatches.length === 0 ? '' : hashedOnce(lines, mismatches, () => particularPartOf(mismatches)))
+    );
   const hidden = personal.map(nameOf);
   const unkeyed = personal.filter((line) => !names.includes(nameOf(line)));
-  const values = [variantOf(names, lines), ...unkeyed, ...lines(FACTS.token), ...mismatches]
-    .toSorted()
-    .join('\n');
+  const values = [variantOf(names, lines), ...unkeyed, ...lines(FACTS.token), ...mismatches];
   // Without the key, a reader of the disk could try passwords against the hash.
-  const digest = createHmac('sha256', lines(FACTS.secret).join()).update(values).digest('hex');
+  const particular = hashedOnce(lines, values, () =>
+    particularPart(
+      createHmac('sha256', lines(FACTS.secret).join())
+        .update(values.toSorted().join('\n'))
+        .digest('hex')
+        .slice(0, 32),
+    ),
+  );
   return (
     variantOf(
       names.filter((name) => !hidden.includes(name)),
       lines,
-    ) + particularPart(digest.slice(0, 32))
+    ) + particular
   );
+}
+
+const lastHashes = new WeakMap<
+  RequestLines,
+  { readonly values: readonly string[]; readonly hashed: string }
+>();
+
+/** Reuses the last hash of a request for the same values. Otherwise, each stored variant would hash its headers again. */
+function hashedOnce(lines: RequestLines, values: readonly string[], compute: () => string): string {
+  const last = lastHashes.get(lines);
+  if (last?.values.length === values.length && values.every((value, at) => value === last.values[at]))
+    return last.hashed;
+  const hashed = compute();
+  lastHashes.set(lines, { values, hashed });
+  return hashed;
 }
 
 /** Returns `name: value` for the headers that make the response to a request that of one person. */

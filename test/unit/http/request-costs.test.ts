@@ -1,4 +1,6 @@
 import { describe, expect, it } from 'vitest';
+import { widenedFor } from '../../../node/http/semantics/offered-codings.ts';
+import { FACTS, variantFor } from '../../../node/http/semantics/variants.ts';
 import { variantOf } from '../../../node/http/semantics/vary.ts';
 import type { Key16, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
 import { Names } from '../../../protocol/sites/resources.ts';
@@ -10,6 +12,29 @@ describe('Cost of Vary', () => {
     for (let variant = 0; variant < 32; variant += 1) variantOf(['accept-language'], lines);
     expect(read.filter((name) => name === 'accept-language')).toHaveLength(1);
   });
+
+  it.each(['br, gzip', 'gzip'])(
+    'hashes the cookies of a client that accepts %s once for all variants',
+    (coding) => {
+      const request: Record<string, string[]> = { cookie: ['session=1'], 'accept-encoding': [coding] };
+      let hashes = 0;
+      const lines = (name: string) => {
+        if (name === FACTS.secret) hashes += 1;
+        return request[name] ?? [];
+      };
+      const stored = {
+        status: 200,
+        offer: 'br, gzip',
+        coding: 'gzip',
+        headers: [['vary', 'Cookie']],
+      } as const;
+      const keyOf = () => variantFor(widenedFor(stored, lines), stored);
+      const keys = new Set(Array.from({ length: 32 }, keyOf));
+      expect([keys.size, hashes]).toEqual([1, 1]);
+      request[FACTS.token] = ['Bearer 2'];
+      expect(keys).not.toContain(keyOf());
+    },
+  );
 
   it.each([
     ['is long', `z;q=0.1, ${'a'.repeat(1_024)}`],
