@@ -5,6 +5,7 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
 import { hasFileTrait } from '../../../protocol/sites/file-types.ts';
 import type { CountedRequest } from '../admission/request.ts';
+import { pictureAccept } from '../semantics/browser-accept.ts';
 import { unpackClientHeaders } from '../semantics/client-headers.ts';
 import { type Fields, firstOf, withoutFields } from '../semantics/fields.ts';
 import { type Harmless, harmlessHeaders, isSuspicious } from '../semantics/request-fields.ts';
@@ -24,6 +25,8 @@ interface Deps {
 }
 
 const hostOf = (key: string): string => key.slice(0, key.indexOf('/'));
+/** Returns the group of the requests with which browsers load the pictures of a host. */
+const picturesAt = (host: string): string => `${host}/pictures`;
 
 /**
  * Chooses the headers of clients that Presage repeats in background requests.
@@ -61,12 +64,19 @@ export class RepeatedHeaders {
     const { clientHeaders } = request;
     const type = typeOf(key);
     if (type) this.#usual.vote(type, clientHeaders);
+    if (clientHeaders.startsWith('accept: image/')) this.#usual.vote(picturesAt(host), clientHeaders);
     this.#usual.vote(host, clientHeaders);
     stored?.usedWith(clientHeaders);
   }
 
   usualAt(host: string): string | undefined {
     return this.#usual.of(host);
+  }
+
+  /** Returns the Accept with which most browsers request the pictures at the host of a key, if that is known. */
+  usualPictureAccept(key: string): string | undefined {
+    const packed = this.#usual.of(picturesAt(hostOf(key))) ?? this.usualAt(hostOf(key)) ?? '';
+    return pictureAccept(firstOf(unpackClientHeaders(packed), 'accept'));
   }
 
   /** Asks the peers about the host of a key, unless this PoP knows its clients. Never rejects. */
@@ -112,8 +122,9 @@ export class RepeatedHeaders {
   /** Leaves out Origin, which makes a response particular unless that URL allows it. */
   #usualFor(key: string): Fields {
     const ofType = this.#usual.of(typeOf(key));
-    return ofType === undefined
-      ? withoutFields(unpackClientHeaders(this.usualAt(hostOf(key)) ?? ''), 'origin', 'accept')
-      : withoutFields(unpackClientHeaders(ofType), 'origin');
+    if (ofType !== undefined) return withoutFields(unpackClientHeaders(ofType), 'origin');
+    const ofHost = withoutFields(unpackClientHeaders(this.usualAt(hostOf(key)) ?? ''), 'origin', 'accept');
+    const accept = hasFileTrait(key, 'image') && this.usualPictureAccept(key);
+    return accept ? [['accept', accept], ...ofHost] : ofHost;
   }
 }

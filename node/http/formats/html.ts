@@ -79,7 +79,7 @@ function scanImage(image: Attributes, sources: readonly Attributes[], outline: O
       outline.addSize(url, [descriptor?.trim() || '1x', sizes, media, type].join('|'));
   }
   if (choices.length > 0) outline.addSize(image.src, 'src');
-  else outline.add(image.src);
+  else outline.addPicture(image.src);
 }
 
 function scanElement(name: string, attributes: Attributes, outline: Outline): void {
@@ -89,8 +89,10 @@ function scanElement(name: string, attributes: Attributes, outline: Outline): vo
       outline.base = absolute(href, outline.base)?.href ?? outline.base;
       return;
     case 'link':
-      if (isLoaded(rel))
+      if (!isLoaded(rel)) return;
+      if (imagesrcset || attributes.as === 'image')
         scanImage({ src: href ?? '', srcset: imagesrcset ?? '', sizes: imagesizes ?? '' }, [], outline);
+      else outline.add(href);
       return;
     case 'script':
       if (nomodule === undefined) outline.add(src);
@@ -98,7 +100,7 @@ function scanElement(name: string, attributes: Attributes, outline: Outline): vo
     case 'video':
     case 'audio':
     case 'source':
-      outline.add(poster);
+      outline.addPicture(poster);
       // A whole film is too large to fetch for a visitor who may not play it.
       if (src && PLAYLIST.test(src)) outline.add(src);
   }

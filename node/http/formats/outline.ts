@@ -39,6 +39,8 @@ export class Outline {
   readonly parts = new Set<string>();
   /** Those of `parts` that block the first paint. */
   readonly blockers = new Map<string, Blocker>();
+  /** Those of `parts` that the markup calls pictures, whatever their extension. */
+  readonly pictures = new Set<string>();
   /**
    * Absolute URLs of responsive images, of which a browser loads one each. Every URL has its *slot*: the conditions under
    * which it is chosen, such as `640w` with certain `sizes`.
@@ -73,6 +75,14 @@ export class Outline {
     if (!url) return;
     this.parts.add(url.href);
     this.blockers.set(url.href, blocker);
+  }
+
+  /** Like `add`, for a picture. */
+  addPicture(reference: string | undefined): void {
+    const url = this.isFull ? undefined : absolute(reference, this.base);
+    if (!url) return;
+    this.parts.add(url.href);
+    this.pictures.add(url.href);
   }
 
   /** Adds a size of an image, unless the reference is invalid or known, or there are too many. */

@@ -26,6 +26,8 @@ export interface References {
   readonly parts: readonly ResourceKey[];
   /** See `Outline.blockers`. `target` is the path and query as the response spells them. */
   readonly blockers: readonly (Blocker & { readonly key: ResourceKey; readonly target: string })[];
+  /** See `Outline.pictures`. */
+  readonly pictures: readonly ResourceKey[];
   /** See `Outline.sizes`. */
   readonly sizes: readonly { readonly key: ResourceKey; readonly slot: string }[];
   readonly tracks: readonly { readonly segments: readonly ResourceKey[]; readonly isDefault: boolean }[];
@@ -37,8 +39,12 @@ export interface ReadOptions {
   readonly format?: Format | 'link';
   /** See `Outline.wanted`. */
   readonly wanted?: readonly string[];
-  /** Receives the parts that each piece of a page names, before the scan has ended. */
-  readonly onParts?: (parts: readonly ResourceKey[], areBlockers: boolean) => void;
+  /** Receives the parts that each piece of a page names, and the pictures among them, before the scan has ended. */
+  readonly onParts?: (
+    parts: readonly ResourceKey[],
+    pictures: readonly ResourceKey[],
+    areBlockers: boolean,
+  ) => void;
 }
 
 /**
@@ -51,11 +57,12 @@ export class Reader {
   readonly #active = { html: 0, css: 0, hls: 0, dash: 0, oci: 0, npm: 0, link: 0 };
   readonly #results = new LRUCache<string, References & { readonly version: string }>({
     maxSize: MEMORY_BYTES,
-    sizeCalculation: ({ parts, blockers, sizes, tracks, dependencies }) =>
+    sizeCalculation: ({ parts, pictures, blockers, sizes, tracks, dependencies }) =>
       sizes
         .map(({ key, slot }) => key + slot)
         .concat(
           parts,
+          pictures,
           blockers.map(({ key, target }) => key + target),
           dependencies.map(({ key }) => key),
           ...tracks.map(({ segments }) => segments),
@@ -112,6 +119,8 @@ export class Reader {
     const time = new ScanTime(this.#world.clock, budget);
     if (format === 'html') {
       const scanner = new (await import('../formats/html.ts')).PageScanner(outline);
+      const keysOf = (urls: readonly string[]): ResourceKey[] =>
+        urls.flatMap((url) => partKeyOf(absolute(url, url), resolved) ?? []);
       let reported = 0;
       for await (const piece of textPieces(content.read(), codingOf(content.headers))) {
         await time.run(scanner.scan(piece));
@@ -119,10 +128,7 @@ export class Reader {
         const added = [...outline.parts].slice(reported);
         reported += added.length;
         for (const [areBlockers, urls] of Map.groupBy(added, (url) => outline.blockers.has(url)))
-          onParts?.(
-            urls.flatMap((url) => partKeyOf(absolute(url, url), resolved) ?? []),
-            areBlockers,
-          );
+          onParts?.(keysOf(urls), keysOf(urls.filter((url) => outline.pictures.has(url))), areBlockers);
       }
     } else if (format !== 'link') {
       const text = await this.#textOf(content, format, wanted, time);
@@ -183,6 +189,7 @@ function* referencesOf(outline: Outline, from: Resolved): Generator<void, Refere
   return {
     blockers,
     parts: yield* keysOf(outline.parts, outline.base),
+    pictures: yield* keysOf(outline.pictures, outline.base),
     sizes,
     tracks,
     dependencies,

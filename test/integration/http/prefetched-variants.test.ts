@@ -1,10 +1,19 @@
 import { afterEach, describe, expect, it } from 'vitest';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import type { Part } from '../../../protocol/placement/replica-utility.ts';
 import { http } from '../../e2e/daemon.ts';
 import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
 const BROWSER = { accept: 'image/avif,image/webp,*/*;q=0.8', 'accept-language': 'de' };
+const CHROMIUM = {
+  page: { accept: 'text/html,application/xml;q=0.9,image/avif,image/webp,image/apng,*/*;q=0.8' },
+  picture: { accept: 'image/avif,image/webp,image/apng,image/svg+xml,image/*,*/*;q=0.8' },
+};
+const FIREFOX = {
+  page: { accept: 'text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8' },
+  picture: { accept: 'image/avif,image/webp,image/png,image/svg+xml,image/*;q=0.8,*/*;q=0.5' },
+};
 
 let origin: OriginUnderTest;
 let under: EdgeUnderTest;
@@ -34,10 +43,10 @@ async function get(path: string, headers: Record<string, string> = BROWSER): Pro
 }
 
 /** Loads a page and prefetches its images. Returns their paths. */
-async function visit(page: number): Promise<string[]> {
+async function visit(page: number, headers?: Record<string, string>): Promise<string[]> {
   const scans = () => under.metrics.counts.get('scans_total html scanned') ?? 0;
   const before = scans();
-  await get(`/${page}`);
+  await get(`/${page}`, headers);
   await expect.poll(scans, { interval: 5 }).toBeGreaterThan(before);
   const images = ordered.splice(0);
   for (const part of images)
@@ -45,6 +54,7 @@ async function visit(page: number): Promise<string[]> {
       source: 'plan',
       pace: async () => undefined,
       fields: part.fields,
+      clientHeaders: part.clientHeaders,
     });
   return images.map(({ key }) => key.replace('www.example', ''));
 }
@@ -92,6 +102,39 @@ describe('Prefetching', () => {
     await get('/a/three.png', { accept: '*/*', 'accept-language': 'en' });
     await visit(1);
     expect(await get(`${folder}1.png`)).toContain('; hit');
+  });
+
+  it.each(['.png', ''])('fetches the first picture "1%s" as Chromium will', async (extension) => {
+    await begin((page) => `<img src="/a/${page}${extension}">`, 'Accept');
+    await visit(1, CHROMIUM.page);
+    expect(await get(`/a/1${extension}`, CHROMIUM.picture)).toContain('; hit');
+  });
+
+  it.each(['.png', ''])(
+    'fetches no picture "1%s" until a browser has shown its Accept for one',
+    async (extension) => {
+      await begin(
+        (page) => `<script defer src=/${page}.js></script><img src="/a/${page}${extension}">`,
+        'Accept',
+      );
+      expect(await visit(1, FIREFOX.page)).toEqual(['/1.js']);
+      await get('/logo.gif', FIREFOX.picture);
+      await get('/2.js');
+      expect(await visit(2, FIREFOX.page)).toEqual([`/a/2${extension}`]);
+      expect(await get(`/a/2${extension}`, FIREFOX.picture)).toContain('; hit');
+    },
+  );
+
+  it.each([
+    ['a page', '/1', CHROMIUM.page, CHROMIUM.picture],
+    ['another type of picture', '/logo.gif', FIREFOX.picture, FIREFOX.picture],
+  ])('replicates a picture for browsers that have only requested %s', async (_, path, first, later) => {
+    await begin(() => '', 'Accept');
+    await get(path, first);
+    const key = 'www.example/a/1.png' as ResourceKey;
+    const name = { key, key16: key16Of(key, under.site.secret) };
+    await under.edge.replication.copy(under.site, name, { source: 'plan', pace: async () => undefined });
+    expect(await get('/a/1.png', later)).toContain('; hit');
   });
 
   it('fetches nothing if clients select their variant with a cookie', async () => {
