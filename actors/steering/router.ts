@@ -1,5 +1,5 @@
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
-import type { Key16, PopId } from '../../protocol/core/ids.ts';
+import type { Key16, PopId, SiteId } from '../../protocol/core/ids.ts';
 import type { Gossip } from '../../protocol/core/ports/gossip.ts';
 import { condensedFlows, type Flow, type FlowShares, loadOf, totalOf } from '../../protocol/demand/flows.ts';
 import type { HealthVerdict } from '../../protocol/routing/health.ts';
@@ -62,6 +62,8 @@ export interface RoutingPort extends Pick<RoutedMembersDeps, 'check' | 'locate'>
   /** Returns the traffic since the previous call. */
   measure(): LoadReport;
   describe(): Pick<RoutingReport, 'position' | 'listeners' | 'nameServers' | 'unproven' | 'overflow'>;
+  /** Returns the sites whose clients follow the DNS of the PoPs. */
+  steered(): ReadonlySet<SiteId>;
   publish(routing: Routing): void;
 }
 
@@ -320,6 +322,7 @@ class Router implements Behavior<Message> {
         forecast: this.#expected.forecast,
         announced,
         leaving: new Set(leaving),
+        steered: this.#deps.steered(),
         isWarm: this.#isWarm,
       };
       steering.look(cluster, prospects, this.#context.clock.monotonic());

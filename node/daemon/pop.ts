@@ -247,6 +247,7 @@ export async function startPop(
     metrics,
     charter: () => operator.charters.current(),
     edge: () => edge,
+    zones: () => zones.zones,
     census: connections.census,
     profileOf: (pop) => network?.profileOf(pop),
     isForSubscribers: (config.dns.audience ?? unstatedAudience) === 'subscribers',

@@ -15,6 +15,8 @@ import { ROUTING_TOPIC, type ServicePort } from '../../protocol/routing/report.t
 import type { Config } from '../config/config.ts';
 import { parseListener } from '../config/listeners.ts';
 import { DNS_PORT, type NameServer, nameServersOf } from '../dns/zones/name-servers.ts';
+import { sitesInZones, strayPopsOf } from '../dns/zones/sites.ts';
+import type { ZoneConfig } from '../dns/zones/zone.ts';
 import type { Census } from '../p2p/network/census.ts';
 import { listed } from '../platform/wording.ts';
 import { type OverflowDeps, OwnOverflow } from './overflow.ts';
@@ -37,6 +39,7 @@ interface OwnRoutingDeps extends OverflowDeps {
   readonly geography: Geography;
   readonly machine: RoutingMachine;
   readonly census: Pick<Census, 'others' | 'certificateOf'>;
+  zones(): readonly ZoneConfig[];
   /** See `dns.audience`. */
   readonly isForSubscribers: boolean;
   /** Mean share of busy time since the previous call. */
@@ -95,6 +98,10 @@ export class OwnRouting {
             !deps.isForSubscribers && clock.monotonic() - this.#reachedAt[familyOf(address)] > PROVEN_MS,
         ),
       }),
+      steered: () =>
+        dns.listen.length > 0 || this.#mayHaveNameServer()
+          ? sitesInZones(deps.charter().sites, deps.zones())
+          : new Set(),
       publish: (routing) => {
         this.current = routing;
         geography.place(routing.table.pops);
@@ -126,6 +133,11 @@ export class OwnRouting {
     return nameServersOf([{ certificate: self, reported: this.#ownNameServers }, ...others]);
   }
 
+  /** Whether a PoP answers on port 53, or has sent no report that denies it. */
+  #mayHaveNameServer(): boolean {
+    return [...this.current.members.values()].some(({ report }) => report?.nameServers.length !== 0);
+  }
+
   /** Yields why DNS sends this PoP no clients, or the wrong ones. */
   *problems(charter: Charter): Iterable<Problem> {
     const { self, census } = this.#deps;
@@ -139,6 +151,7 @@ export class OwnRouting {
         site,
       );
     if (!charter.sites.some(({ zone }) => zone)) return;
+    yield* this.#zoneProblems(charter);
     const count = census.others().length + 1;
     if (count > FULL_MESH)
       yield problem(
@@ -148,6 +161,17 @@ export class OwnRouting {
       );
     if (addressesOf(self).some((address) => rangeOf(address) === 'unicast'))
       yield* this.#mapProblems(charter);
+  }
+
+  *#zoneProblems({ sites }: Charter): Iterable<Problem> {
+    const names = this.current.table.pops.map(({ name }) => name).sort();
+    for (const { site, owner, pops } of strayPopsOf(sites, this.#deps.zones(), names))
+      yield problem(
+        'ZONE_SHARED',
+        `the zone ${site.zone} leads to the PoPs of the site ${owner.id}, but the site ${site.id} does not allow ${listed(pops)}`,
+        `give ${site.id} a zone of its own, or the same \`allow\``,
+        site.id,
+      );
   }
 
   *#portProblems(): Iterable<Problem> {

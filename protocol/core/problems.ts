@@ -207,6 +207,12 @@ const KINDS = {
     meaning: 'PoPs of one region are far apart.',
     effect: 'Clients may get the farther one.',
   },
+  ZONE_SHARED: {
+    meaning:
+      'Sites share a `zone`. Its name leads to the PoPs of the first of them, and a later one does not allow all of those.',
+    subject: 'site',
+    effect: 'Clients of that site may get a PoP that stores nothing for it.',
+  },
   OVERFLOW_UNUSED: {
     meaning:
       'A rule has `overflow`, but this PoP does not know its bandwidth, or lacks the certificate for redirected clients.',

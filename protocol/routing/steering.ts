@@ -23,6 +23,7 @@ import { type RoutingInput, RoutingTable } from './table.ts';
 //
 // - Measured demand and failures count immediately, without copies or a quorum.
 // - Measured demand rises at once and falls slowly, so shares do not follow every dip.
+// - Nothing moves the clients of a site that our DNS does not steer, except a drain. So only a drain hands them over.
 // - Peaks at different times are not added up. Five sites that each fill a third of a PoP in turn fill a third of it.
 
 /** A measurement within these ratios of the known demand changes nothing. Below, the demand falls by `FALL` at most. */
@@ -49,6 +50,8 @@ export interface Prospects {
   readonly forecast: readonly Flow[];
   readonly announced: readonly Flow[];
   readonly leaving: ReadonlySet<PopId>;
+  /** The sites whose clients follow our DNS. */
+  readonly steered: ReadonlySet<SiteId>;
   isWarm(handover: Handover): boolean;
 }
 
@@ -98,7 +101,11 @@ export class Steering {
   }
 
   /** Finds the upcoming shares and their handovers. DNS gets the measured demand, and the expected one for which PoPs are warm. */
-  look(cluster: RoutedCluster, { forecast, announced, leaving, isWarm }: Prospects, now: number): void {
+  look(
+    cluster: RoutedCluster,
+    { forecast, announced, leaving, steered, isWarm }: Prospects,
+    now: number,
+  ): void {
     const present = announced.map((flow) => this.#measured.get(flowKey(flow)) ?? scaled(flow, 0));
     const earlier = announced.flatMap((flow) => this.#beforeEvents.get(flowKey(flow)) ?? []);
     this.#beforeEvents = mergeFlows([...present, ...earlier], Math.min);
@@ -114,6 +121,11 @@ export class Steering {
       { ...cluster, pops, demand },
       leaving.size > 0 ? undefined : this.#rankings,
     );
+    const sharesOf = (flow: Pick<Flow, 'site' | 'region'>): FlowShares['shares'] => {
+      if (steered.has(flow.site)) return upcoming.sharesOf(flow);
+      const nearest = upcoming.nearest(flow);
+      return nearest === undefined ? [] : [[nearest, 1]];
+    };
     const { sites, regions } = cluster.charter;
     // Only a drain moves clients that have no demand now.
     const moving =
@@ -125,7 +137,7 @@ export class Steering {
     const waiting = new Set<PopId | undefined>();
     for (const { site, region } of moving) {
       const from = this.table.nearest({ site, region });
-      for (const [to, share] of upcoming.sharesOf({ site, region })) {
+      for (const [to, share] of sharesOf({ site, region })) {
         if (from === undefined || to === from) continue;
         const handover = handovers.get(from + to) ?? {
           from,
@@ -142,7 +154,7 @@ export class Steering {
     this.upcoming = [...demand.values()].map(({ site, region }) => ({
       site,
       region,
-      shares: upcoming.sharesOf({ site, region }),
+      shares: sharesOf({ site, region }),
     }));
     const prepared = (kind: keyof Expected): Flows =>
       mergeFlows(

@@ -249,6 +249,7 @@ export class SteeredCluster {
       follows: () => true,
       locate: () => undefined,
       holders: () => undefined,
+      steered: () => new Set(this.sites),
       warm: () => sleep(clock, WARMING_MS),
       measured: () => undefined,
       publish: (routing) => void Object.assign(pop, { routing }),

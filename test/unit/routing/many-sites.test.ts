@@ -71,7 +71,17 @@ function keptShares(intervalAt: (turn: number) => Interval, stated?: number): nu
       return { id: machine.id, region: HOME, flows: report.flows };
     });
     steering.measure(reports, now);
-    steering.look(cluster(), { forecast, announced: [], leaving: new Set(), isWarm: () => true }, now);
+    steering.look(
+      cluster(),
+      {
+        forecast,
+        announced: [],
+        leaving: new Set(),
+        steered: new Set(flows.map(({ site }) => site)),
+        isWarm: () => true,
+      },
+      now,
+    );
     return kept / totalOf(flows).requests;
   });
 }

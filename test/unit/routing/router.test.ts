@@ -57,6 +57,7 @@ async function router(check: CheckMode = 'auto') {
       describe: () => ({ position: undefined, listeners: [], nameServers: [] }),
       measure: () => ({ flows: [], capacity: ASSUMED_CAPACITY, isSaturated: false }),
       measured: () => undefined,
+      steered: () => new Set([site]),
       warm: async () => undefined,
       holders: () => undefined,
       peers: {
