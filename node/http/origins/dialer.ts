@@ -18,6 +18,8 @@ const MUTE_MS = 60_000;
 const MUTE_MAX = 64;
 /** Interval at which the name of an origin is looked up while its connections are in use, real ms. */
 export const LOOKUP_MS = 30_000;
+/** Age up to which further connections wait for a lookup in progress, real ms. */
+const SHARED_LOOKUP_MS = 1_000;
 
 /** Opens the connections to one origin, for requests, upgrades and gRPC alike. */
 export class OriginDialer {
@@ -31,6 +33,7 @@ export class OriginDialer {
   readonly #mute = new BoundedMap<string, number>(MUTE_MAX);
   /** The addresses of the last lookup, its time, and the time when they changed. Times are of `performance.now`. */
   #known = { addresses: '', at: 0, since: 0 };
+  #lookup: Promise<string[]> | undefined;
   #authorities: SecureContext | undefined;
 
   /** @param timeoutMs maximum time for DNS, TCP and TLS together, real ms */
@@ -66,7 +69,18 @@ export class OriginDialer {
     return this.#known.since <= time || performance.now() < time + LOOKUP_MS;
   }
 
-  async #lookUp(): Promise<string[]> {
+  /** Shares a lookup in progress. Node runs only a few at a time, so those of a crowd would exceed the timeout. */
+  #lookUp(): Promise<string[]> {
+    // A lookup that hangs must not fail the connections of later requests.
+    if (this.#lookup && performance.now() < this.#known.at + SHARED_LOOKUP_MS) return this.#lookup;
+    const lookup = this.#resolve().finally(() => {
+      if (this.#lookup === lookup) this.#lookup = undefined;
+    });
+    this.#lookup = lookup;
+    return lookup;
+  }
+
+  async #resolve(): Promise<string[]> {
     this.#known.at = performance.now();
     const found = await addressesOf(this.#host);
     const addresses = String(found.toSorted());

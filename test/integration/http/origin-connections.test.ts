@@ -29,11 +29,14 @@ const network = vi.hoisted(() => ({
   addresses: [] as string[],
   delays: new Map<string, number>(),
   dials: [] as number[],
+  lookups: 0,
 }));
 vi.mock('node:dns/promises', async (original) => {
   const dns = await original<typeof import('node:dns/promises')>();
-  const records = () =>
-    network.addresses.map((address) => ({ address, family: address.includes(':') ? 6 : 4 }));
+  const records = () => {
+    network.lookups += 1;
+    return network.addresses.map((address) => ({ address, family: address.includes(':') ? 6 : 4 }));
+  };
   return {
     ...dns,
     lookup: async (host: string) => (host === 'origin.test' ? records() : dns.lookup(host, { all: true })),
@@ -357,6 +360,30 @@ describe.each(KINDS)('The address of the origin for %s', (_, kind) => {
       expect(await clientOf(`https://origin.test:${port}`)(kind)).toBe('ORIGIN_TLS');
     },
   );
+});
+
+describe('A crowd of new connections', () => {
+  async function crowd(size: number) {
+    const sockets = new Set<Socket>();
+    const server = rawServer((socket) => {
+      sockets.add(socket.once('close', () => sockets.delete(socket)));
+      if (sockets.size === size) for (const one of sockets) one.write(ok('ok'));
+    });
+    [network.addresses, network.lookups] = [['127.0.0.1'], 0];
+    const request = clientOf(`http://origin.test:${await listen(server)}`, { keepAliveMs: 3_600_000 });
+    await Promise.all(Array.from({ length: size }, () => request()));
+    return sockets;
+  }
+
+  it('shares one lookup', async () => {
+    await crowd(10);
+    expect(network.lookups).toBe(1);
+  });
+
+  it('leaves at most 256 idle ones behind', async () => {
+    const sockets = await crowd(300);
+    await expect.poll(() => sockets.size).toBe(256);
+  });
 });
 
 describe('An origin with few workers', () => {

@@ -17,6 +17,8 @@ const MARGIN_MS = 2_000;
 const WARY_MS = 10 * 60_000;
 /** Interval at which expired connections are closed, real ms. */
 const SWEEP_MS = 1_000;
+/** Idle connections that survive a sweep. Those that a crowd has left behind would keep open files at both ends. */
+const IDLE_MAX = 256;
 /** Wait after which a new connection may be stuck at a busy origin, real ms. TCP repeats a dropped SYN after this time. */
 const STUCK_MS = 1_000;
 const REQUEUED = new PresageError('CANCELLED', 'another connection has become free');
@@ -197,6 +199,7 @@ export class Http1Pool implements ConnectionOwner {
   readonly #closeExpired = (): void => {
     const now = performance.now();
     for (const connection of this.#idle.filter((one) => this.#hasExpired(one, now))) connection.destroy();
+    for (const connection of this.#idle.slice(0, -IDLE_MAX)) connection.destroy();
     this.#useIdle();
     if (this.#idle.length > 0) this.#sweep?.refresh();
     else this.#sweep = undefined;
