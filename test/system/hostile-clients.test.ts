@@ -1,6 +1,6 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { get } from 'node:http';
+import { get, type ServerResponse } from 'node:http';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { encode } from 'dns-packet';
@@ -18,6 +18,7 @@ let cluster: TestCluster;
 let pop: Daemon;
 /** Number of requests on which the origin is working. */
 let open = 0;
+const slow: ServerResponse[] = [];
 
 beforeAll(async () => {
   origin = await startOrigin(({ url }, response) => {
@@ -25,8 +26,8 @@ beforeAll(async () => {
     response.once('close', () => open--);
     if (url?.startsWith('/file'))
       response.writeHead(200, { 'cache-control': 'max-age=600' }).end(url.padEnd(FILE_BYTES));
-    else if (!url?.startsWith('/slow'))
-      response.writeHead(200, { 'cache-control': 'max-age=600' }).end('fast');
+    else if (url?.startsWith('/slow')) slow.push(response);
+    else response.writeHead(200, { 'cache-control': 'max-age=600' }).end('fast');
   });
   const flags = () => [
     '--http-origin-timeout',
@@ -75,8 +76,11 @@ describe('A cluster with a hostile client', () => {
     await expect.poll(() => limit('client.requests')).toMatchObject({ used: 200 });
     await expect.poll(async () => (await limit('client.shield')).rejected).toBeGreaterThan(0);
     expect(await limit('client.shield')).toMatchObject({ used: 64 });
-    await expect.poll(() => open).toBeGreaterThan(128);
+    await expect.poll(() => open).toBe(200);
     for (const socket of sockets) socket.resetAndDestroy();
+    // Fills that have reached the origin go on: 128 of the network at its PoP, and those at the parent.
+    await expect.poll(() => open).toBe(128 + 64);
+    for (const response of slow) response.writeHead(200, { 'cache-control': 'max-age=600' }).end('slow');
     await expect.poll(() => open).toBe(0);
     for (const name of ['client.requests', 'client.shield'])
       await expect.poll(() => limit(name)).toMatchObject({ used: 0 });

@@ -135,7 +135,7 @@ export const LIMITS = {
   'client.shield': limit(
     'count',
     '64',
-    'Open responses of one client network at one parent. Further misses go to the next parent or the origin.',
+    'Open responses of one client network at one parent, and 256 of all. Further misses go to the next parent or the origin, or wait if this PoP cannot reach that.',
   ),
   'origin.passes': limit(
     'count',

@@ -234,6 +234,19 @@ describe('A parent', () => {
     }
   });
 
+  it('serves all builds of one network at a PoP that cannot reach the origin', async () => {
+    await start();
+    cluster.origin.cutOff = [FAR];
+    cluster.headers = ['cookie', 'id=1'];
+    for (const file of ['one', 'two']) await cluster.get(`/a/${file}~100`, FAR);
+    cluster.origin.faultOf = () => ({ delayMs: 2_000 });
+    const builds = Array.from({ length: 140 }, (_, n) =>
+      cluster.pop(FAR).request({ ...requestFor(`/a/${n}.js~100`), address: addressIn(FAR, 1) }),
+    );
+    const responses = await cluster.finish(Promise.all(builds));
+    expect(responses.filter((response) => response?.status !== 200)).toHaveLength(0);
+  });
+
   it('streams a segment that it has already, because a pull by hash would start cold', async () => {
     cluster = await DistantCluster.start({ prefetch: true }, 'on');
     await cluster.warm('a', SIZE);

@@ -2,7 +2,7 @@ import { coded, PresageError } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
 import { isDenial } from '../../../../protocol/core/origin-statuses.ts';
 import { highest } from '../../../../protocol/core/ports/limits.ts';
-import { declareLimit, exceeds, type Limit } from '../../../../protocol/core/ports/metrics.ts';
+import { declareLimit, type Limit } from '../../../../protocol/core/ports/metrics.ts';
 import { NO_TRACER } from '../../../../protocol/core/ports/tracer.ts';
 import type { World } from '../../../../protocol/core/ports/world.ts';
 import type { NamedPop } from '../../../../protocol/core/replica.ts';
@@ -14,6 +14,7 @@ import { ABANDONED } from '../../admission/quotas.ts';
 import type { Resolved } from '../../admission/request.ts';
 import type { FromParent, ParentRequest } from '../../cache/cluster.ts';
 import { ArrivingBody } from '../../messages/origin-body.ts';
+import { ORIGIN_DEFAULTS } from '../../origins/options.ts';
 import type { OriginResponse } from '../../origins/origin.ts';
 import { continuedResponse } from '../../origins/resuming.ts';
 import { type Fields, firstOf } from '../../semantics/fields.ts';
@@ -33,6 +34,8 @@ export interface ParentClientDeps extends ParentLinkDeps, Pick<World, 'metrics' 
 }
 
 interface Asking extends ParentRequest {
+  /** Whether this PoP's own way to the origin fails, so that the request waits for a parent that is full. */
+  readonly needsParent: boolean;
   /** Whether the request should go directly after a parent has got this status. */
   doubts(pop: PopId, status: number): boolean;
 }
@@ -82,11 +85,16 @@ export class ParentClient {
   ): Promise<Answer | undefined> {
     const { metrics, tracer = NO_TRACER } = this.#deps;
     const { network, hasQuotas } = request.requester;
+    const share = { network, max: hasQuotas ? this.#limit.max : RESPONSES_MAX };
+    const { originTimeout = ORIGIN_DEFAULTS.passTimeoutMs } = file.effectiveRules.settings;
     for (let pop = untried.shift(); pop; pop = untried.shift()) {
       const link = this.#links.get(pop) ?? new ParentLink(pop, this.#deps);
       this.#links.set(pop, link);
-      if (link.isFull || (hasQuotas && exceeds(this.#limit, (link.networks().get(network) ?? 0) + 1)))
-        continue;
+      if (!link.hasPlaceFor(share)) {
+        this.#limit.reject();
+        const mayWait = request.needsParent && !request.isBackground && untried.length === 0;
+        if (!mayWait || !(await link.awaitPlace(share, request.signal, originTimeout))) continue;
+      }
       const earlier = sources.length;
       try {
         this.#rely(sources, [pop], file);

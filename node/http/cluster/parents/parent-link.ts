@@ -11,6 +11,7 @@ import {
   RESPONSES_MAX,
 } from '../../../../protocol/replication/parent-messages.ts';
 import type { PeerWatchdog } from '../../../p2p/replication/watchdog.ts';
+import type { Signal } from '../../messages/cancellation.ts';
 import { ParentResponse, type ResponseLink } from './parent-response.ts';
 
 /** Silence is counted in ticks of this length, so that a stall of this PoP is not held against the parent, real ms. */
@@ -37,6 +38,12 @@ export interface ResponseOptions extends Pick<ResponseLink, 'interim' | 'reliesO
   readonly pauseMs: number;
 }
 
+/** A client network, and the number of responses that it may have. */
+export interface Share {
+  readonly network: string;
+  readonly max: number;
+}
+
 interface Open extends ResponseOptions {
   progress: number;
   pausedMs: number;
@@ -50,6 +57,8 @@ export class ParentLink {
   readonly pop: PopId;
   readonly #deps: ParentLinkDeps;
   readonly #open = new Map<ParentResponse, Open>();
+  /** The requests that wait for a place, oldest first. */
+  readonly #waiting = new Set<{ readonly share: Share; wake(): void }>();
   #lastId: number;
   #silentMs = 0;
   #cancelTick: (() => void) | undefined;
@@ -61,8 +70,35 @@ export class ParentLink {
     this.#lastId = deps.random.uint32();
   }
 
-  get isFull(): boolean {
-    return this.#open.size >= RESPONSES_MAX;
+  hasPlaceFor({ network, max }: Share, counts = this.networks()): boolean {
+    return this.#open.size < RESPONSES_MAX && (counts.get(network) ?? 0) < max;
+  }
+
+  /** Waits until a response that ends leaves a place. Returns false after `timeoutMs`, or once `signal` aborts. */
+  async awaitPlace(share: Share, signal: Signal, timeoutMs: number): Promise<boolean> {
+    const { clock } = this.#deps;
+    const until = clock.monotonic() + timeoutMs;
+    while (!signal.aborted && !this.hasPlaceFor(share) && clock.monotonic() < until) {
+      const { promise, resolve: wake } = Promise.withResolvers<void>();
+      const waiter = { share, wake };
+      this.#waiting.add(waiter);
+      signal.addEventListener('abort', wake);
+      await promise.finally(clock.after(Math.ceil(until - clock.monotonic()), wake));
+      signal.removeEventListener('abort', wake);
+      this.#waiting.delete(waiter);
+    }
+    return !signal.aborted && this.hasPlaceFor(share);
+  }
+
+  #wakeNext(): void {
+    if (this.#waiting.size === 0) return;
+    const counts = this.networks();
+    for (const waiter of this.#waiting) {
+      if (!this.hasPlaceFor(waiter.share, counts)) continue;
+      this.#waiting.delete(waiter);
+      waiter.wake();
+      return;
+    }
   }
 
   /** Returns the number of open responses of each client network. */
@@ -77,6 +113,7 @@ export class ParentLink {
     const id = ++this.#lastId;
     const response: ParentResponse = new ParentResponse({
       ...options,
+      clock,
       windowBytes: () => this.#windowBytes(),
       allow: (until) =>
         void streams
@@ -96,6 +133,7 @@ export class ParentLink {
       .catch(coded)
       .then((end) => {
         this.#open.delete(response);
+        this.#wakeNext();
         response.ended(end);
       });
     return response;

@@ -1,6 +1,7 @@
 import { coded, isErrorCode, PresageError } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
 import { PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
+import type { Clock } from '../../../../protocol/core/ports/clock.ts';
 import {
   decodePart,
   type ParentEnd,
@@ -11,8 +12,11 @@ import type { Fields } from '../../semantics/fields.ts';
 
 /** Maximum number of interim responses that are passed on. */
 const INTERIM_MAX = 8;
+/** Time after which a reader reports any progress, real ms. Its parent and the origin would take a slow one for gone. */
+const REPORT_MS = 15_000;
 
 export interface ResponseLink {
+  readonly clock: Pick<Clock, 'monotonic'>;
   /** The bytes that may be unread or on their way. */
   windowBytes(): number;
   /** See `ChildCall.until`. */
@@ -104,14 +108,19 @@ export class ParentResponse {
   /** `count` gets the length of each piece. */
   async *pieces(count: (bytes: number) => void): AsyncGenerator<Buffer> {
     const length = this.#head?.length;
+    const { clock } = this.#link;
+    let reportedAt = clock.monotonic();
     for (let read = 0; this.#pieces.length > 0 || this.#end === undefined; ) {
       if (this.#pieces.length === 0) await this.#news();
       for (const piece of this.#pieces.splice(0)) {
         read += piece.length;
         count(piece.length);
         const window = this.#link.windowBytes();
-        if (read + window >= this.until + window / 4 && this.until < (length ?? Number.POSITIVE_INFINITY)) {
-          this.until = read + window;
+        const isDue = read + window >= this.until + window / 4 || clock.monotonic() >= reportedAt + REPORT_MS;
+        if (isDue && this.until < (length ?? Number.POSITIVE_INFINITY)) {
+          // The window may have shrunk, and a parent ignores a position that it already has.
+          this.until = Math.max(read + window, this.until + 1);
+          reportedAt = clock.monotonic();
           this.#link.allow(this.until);
         }
         yield piece;

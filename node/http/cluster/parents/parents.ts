@@ -133,7 +133,7 @@ export class Parents implements ParentFinder {
       source: first.through,
       isReserve: isProbe,
       isHeld: first.isHeld,
-      fetch: (request) => this.#client.fetch(pops, file, { ...request, doubts }),
+      fetch: (request) => this.#client.fetch(pops, file, { ...request, doubts, needsParent: isFailing }),
     };
   }
 
