@@ -18,7 +18,7 @@ const eventually = <T>(value: () => T) => expect.poll(value, { timeout: 20_000, 
 const pathsOf = (count: number) => Array.from({ length: count }, (_, n) => `/${n}`);
 const received = () => [...text.matchAll(/<(\/\d+)>/g)].map(([, path]) => path);
 
-async function send(paths: string[], setting: Partial<EdgeSetting> = {}): Promise<void> {
+async function send(paths: string[], setting: Partial<EdgeSetting> = {}, fields = ''): Promise<void> {
   waiting = new Map();
   text = '';
   origin = await startOrigin(({ url = '' }, response) => {
@@ -32,7 +32,7 @@ async function send(paths: string[], setting: Partial<EdgeSetting> = {}): Promis
   socket.on('data', (part) => {
     text += part.toString('latin1');
   });
-  socket.write(paths.map((path) => `GET ${path} HTTP/1.1\r\nHost: a.test\r\n\r\n`).join(''));
+  socket.write(paths.map((path) => `GET ${path} HTTP/1.1\r\nHost: a.test\r\n${fields}\r\n`).join(''));
 }
 
 function answer(path: string, control = 'no-store', padding = 0): void {
@@ -70,7 +70,8 @@ describe.runIf(hasLoopbackNetwork()).each([0, 1])('Pipelined requests with %i th
   });
 
   it('are cancelled when the client leaves', async () => {
-    await send(pathsOf(50), { threads });
+    // Without the cookie, the fetches would go on for other clients.
+    await send(pathsOf(50), { threads }, 'Cookie: session=1\r\n');
     await eventually(() => waiting.size).toBe(33);
     socket.resetAndDestroy();
     await eventually(() => waiting.size).toBe(0);

@@ -1,9 +1,10 @@
 import { describe, expect, it } from 'vitest';
+import { Cancellation } from '../../../node/http/messages/cancellation.ts';
 import { OriginHealth } from '../../../node/http/origins/health.ts';
 import type { OriginResponse } from '../../../node/http/origins/origin.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
 import { type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
-import { silentLog } from '../../support/step-clock.ts';
+import { StepClock, silentLog } from '../../support/step-clock.ts';
 
 function setUp() {
   const lines: string[] = [];
@@ -46,6 +47,16 @@ describe('OriginHealth', () => {
     const { lines, send } = setUp();
     await send('CANCELLED');
     expect(lines).toEqual([]);
+  });
+
+  it('counts a long silence when the clients leave, although the request goes on', async () => {
+    const clock = new StepClock();
+    const origins = new OriginHealth({ clock, log: silentLog });
+    const attendance = { deserted: new Cancellation(), sent: () => undefined };
+    void origins.watch('http://a.example', { attendance }, () => new Promise(() => undefined));
+    await clock.advance(10_000);
+    attendance.deserted.abort(undefined);
+    expect(origins.of('http://a.example').hangs).toBe(true);
   });
 
   it('limits the lines for an origin that fails every other request', async () => {
