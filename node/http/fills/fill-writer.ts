@@ -55,7 +55,7 @@ export class FillWriter {
       | 'end'
     >,
   ): Streaming {
-    const { status, headers, length } = fetched.response;
+    const { status, sentStatus = status, headers, length } = fetched.response;
     const notes = notesFor(request, described.headers);
     const metadata =
       notes.length > 0 ? { ...described, headers: [...described.headers, ...notes] } : described;
@@ -72,6 +72,11 @@ export class FillWriter {
       status,
       received: notes.length > 0 ? [...headers, ...notes] : headers,
       length,
+      // After If-Range, a 200 may only mean that the file has changed.
+      ignoresRanges:
+        sentStatus === 200 &&
+        !fetched.parent &&
+        request.ownRange?.every(([name]) => name !== 'if-range') === true,
       isFromPeer: fetched.parent?.sharedForMs !== undefined,
       receivedAt: fetched.receivedAt,
       body,

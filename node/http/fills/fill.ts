@@ -167,7 +167,7 @@ export interface FillDetails {
   /** The response that a refresh needs from another PoP, and the time after which it asks the origin, real ms. */
   readonly younger?: Younger & { readonly timeoutMs: number };
   /** A response with the only body that may be stored, and the value of `CLEARED_FIELD` for it. */
-  readonly model?: StoredResponse;
+  readonly model?: Pick<StoredResponse, 'status' | 'file' | 'bodyId'>;
   readonly clearance?: string | undefined;
   /** Delays the storing of a response from the origin. Until then, clients get the previous one while it is fresh. */
   readonly beforeStore?: (content: Content) => Promise<unknown>;
@@ -216,6 +216,8 @@ export interface Streaming extends Aged {
   readonly rule: string | undefined;
   /** See `isReusable`. */
   readonly isReusable: boolean;
+  /** Whether the origin has sent all of this version in response to a range. A later request may find that out. */
+  ignoresRanges: boolean;
   /** Whether a parent has spared the origin this request. */
   readonly isFromPeer: boolean;
   /** Demand ms. */

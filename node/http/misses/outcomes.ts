@@ -22,8 +22,8 @@ import { formatOf } from '../formats/formats.ts';
 import { discard } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { passedReply } from '../proxy/pass.ts';
-import { forwardRead, passRange } from '../proxy/reads.ts';
-import { codingOf } from '../semantics/fields.ts';
+import { forwardRead, passRange, sendRead } from '../proxy/reads.ts';
+import { codingOf, firstOf } from '../semantics/fields.ts';
 import { offerOf, widenedFor } from '../semantics/offered-codings.ts';
 import { parseRanges, rangeIn } from '../semantics/ranges.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
@@ -204,10 +204,15 @@ export class Outcomes {
     if (reason) return { reason };
     // The client leaves before the body, for which the fill was started.
     if (request.method === 'HEAD') fill.waiters.retain();
-    // An origin that has ignored the range would do so again.
-    if (!(leader && wanted.ownRange) && farAhead(request, streaming)) {
-      const ahead = await forwardRead(this.#context, exchange, { why, detail: 'range-ahead' });
-      return withEnded(ahead, (sent) => retainAfterRange(miss, joined, sent));
+    // An origin that has ignored a range would do so again.
+    if (!(leader && wanted.ownRange) && !streaming.ignoresRanges && farAhead(request, streaming)) {
+      const fetched = await sendRead(this.#context, exchange);
+      if (!repeats(fetched.response, streaming)) {
+        const ahead = passRange(this.#context, exchange, fetched, { why, detail: 'range-ahead' });
+        return withEnded(ahead, (sent) => retainAfterRange(miss, joined, sent));
+      }
+      discard(fetched.response);
+      streaming.ignoresRanges = true;
     }
     const { bodyLock } = miss;
     if (leader && bodyLock) void streaming.stored.then((replica) => replica && bodyLock.release(fill));
@@ -406,6 +411,15 @@ function farAhead(request: EdgeRequest, streaming: Streaming): boolean {
   if (request.range === undefined || streaming.length === undefined || streaming.status !== 200) return false;
   const [first] = parseRanges(request.range, streaming.length) ?? [];
   return first !== undefined && first.start - streaming.body.length > AHEAD_MAX_BYTES;
+}
+
+/** Whether the response to a range is only the arriving body once more, from its start. */
+function repeats({ status, headers, length }: OriginResponse, streaming: Streaming): boolean {
+  const isSame = (name: string) => firstOf(headers, name) === firstOf(streaming.headers, name);
+  const isForOne = firstOf(headers, 'set-cookie') !== undefined;
+  return (
+    status === 200 && length === streaming.length && ['etag', 'last-modified'].every(isSame) && !isForOne
+  );
 }
 
 /** Whether a complete response may be too large to send in place of a requested range. */

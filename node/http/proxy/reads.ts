@@ -18,13 +18,18 @@ export async function forwardRead(
   held?: StoredResponse,
 ): Promise<Reply> {
   const { request } = exchange;
-  const isPersonal = request.lane === 'personal';
-  if (isPersonal && request.mustRestore) request.restore();
-  const fetched = await askOrigin(context, exchange, originRequest(context, exchange, false));
+  const fetched = await sendRead(context, exchange);
   if (request.method === 'GET') return passRange(context, exchange, fetched, source);
-  if (held && !isPersonal && !request.directives.has('no-store'))
+  if (held && request.lane !== 'personal' && !request.directives.has('no-store'))
     await freshenByHead(context, exchange, held, fetched);
   return passedReply(context, exchange, fetched.response, source);
+}
+
+/** Sends a GET or HEAD with its conditions and range. Throws `HTTP_*` or `ORIGIN_*`. */
+export function sendRead(context: EdgeContext, exchange: Exchange): Promise<Fetched> {
+  const { request } = exchange;
+  if (request.lane === 'personal' && request.mustRestore) request.restore();
+  return askOrigin(context, exchange, originRequest(context, exchange, false));
 }
 
 /** Passes on the response to the client's own range. A 206 may be kept. */

@@ -223,6 +223,41 @@ describe('Client timeout', () => {
 });
 
 describe('Range requests during a fill', () => {
+  it.each<[Record<string, string>, number]>([
+    [{ range: 'bytes=0-' }, 1],
+    [{}, 2],
+  ])(
+    'serves the end from the arriving body if the origin ignores ranges, after %j',
+    async (first, requests) => {
+      const body = randomBytes(12_000_000);
+      const rest = Promise.withResolvers<void>();
+      await begin(async (_message, response) => {
+        response.writeHead(200, {
+          'cache-control': 'max-age=60',
+          'content-length': body.length,
+          etag: '"a"',
+        });
+        response.write(body.subarray(0, 100_000));
+        await rest.promise;
+        response.end(body.subarray(100_000));
+      }, PATIENT);
+      const playing = await request(`${under.url}/a`, { headers: first });
+      const tails = [];
+      for (const _ of [1, 2]) {
+        const joining = joined(1);
+        tails.push(get('/a', { range: 'bytes=-1000' }));
+        await joining;
+        await expect.poll(() => origin.seen.length).toBeGreaterThanOrEqual(requests);
+      }
+      rest.resolve();
+      await playing.body.arrayBuffer();
+      for (const { status, bytes } of await Promise.all(tails))
+        expect([status, digest(bytes)]).toEqual([206, digest(body.subarray(-1000))]);
+      // Until a range has been tried, it is unknown whether the origin ignores it.
+      if (first.range) expect(origin.seen).toHaveLength(1);
+    },
+  );
+
   it('fetches a range far ahead separately while the fill continues', async () => {
     const body = randomBytes(8_000_000);
     const served = Promise.withResolvers<void>();

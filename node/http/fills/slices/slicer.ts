@@ -391,6 +391,7 @@ const wholeMaxOf = ({ resolved }: FillRequest, { headers }: OriginResponse): num
 const asWhole = (response: OriginResponse): OriginResponse => ({
   ...response,
   status: 200,
+  sentStatus: response.status,
   headers: response.headers.filter(([name]) => name !== 'content-range'),
 });
 
