@@ -16,6 +16,11 @@ const INHERITED_HALF_LIFE_MS = 6 * 3_600_000;
 const UNREAD_MS = 10_000;
 const UNREAD_MAX = 4_096;
 
+interface Ranked {
+  readonly key16: Key16;
+  readonly slice?: SlicePlace | undefined;
+}
+
 /** Ranks stored replicas for eviction from disk and from memory: the lowest goes first. Times are demand time, ms. */
 export class EvictionUtility {
   /** Utility of the last evicted replica; undefined before the first eviction. */
@@ -53,11 +58,11 @@ export class EvictionUtility {
   }
 
   /** Latency that a stored byte of a replica saves, ms per second; 0 if its resource is not tracked. */
-  of(
-    { key16, slice }: { readonly key16: Key16; readonly slice?: SlicePlace | undefined },
-    now: number,
-  ): number {
-    if (this.#uncounted.has(key16)) return Number.MAX_VALUE;
+  of(replica: Ranked, now: number): number {
+    return this.#uncounted.has(replica.key16) ? Number.MAX_VALUE : this.#byDemand(replica, now);
+  }
+
+  #byDemand({ key16, slice }: Ranked, now: number): number {
     const resource = this.#numbers.find(key16);
     const own = resource === undefined ? 0 : this.#utility.utility(resource, now / 1000);
     const utility = slice ? own + this.#inherited(slice, now) : own;
@@ -66,9 +71,12 @@ export class EvictionUtility {
       : this.#inLocation(resource, utility, now);
   }
 
-  /** Like `of`, for eviction. A file on probation keeps its place on disk, but displaces nothing from memory. */
-  onDisk(replica: Parameters<EvictionUtility['of']>[0], now: number): number {
-    return this.#probation.has(replica.key16, now) ? Number.MAX_VALUE : this.of(replica, now);
+  /**
+   * Like `of`, for the eviction of a large response. A file on probation keeps its place on disk, but displaces nothing from
+   * memory. No other new file is protected, because more than the whole store can arrive before requests are counted.
+   */
+  onDisk(replica: Ranked, now: number): number {
+    return this.#probation.has(replica.key16, now) ? Number.MAX_VALUE : this.#byDemand(replica, now);
   }
 
   /** Whether to store a file that its owner in this location has sent: if it is hot, or until space gets short. */

@@ -88,7 +88,7 @@ export class FillWriter {
   /** Streams the body from the origin to both the clients and the store. */
   async #pump(
     fill: Fill,
-    { resolved, lines, source, beforeStore, model, stored: former }: FillRequest,
+    { resolved, lines, source, isBackground, beforeStore, model, stored: former }: FillRequest,
     { response, ticket, parent, requestedAt, receivedAt, silence: ofDownload }: Fetched,
     { headers, variant, file, end }: Pick<Streaming, 'headers' | 'variant' | 'file' | 'end'>,
     body: StreamingBody,
@@ -99,7 +99,12 @@ export class FillWriter {
     let isPaced = fill.pace !== undefined;
     // The readers of a live stream must not wait for the disk.
     const follower = end === 'certain' ? body : undefined;
-    const options = { encrypted: resolved.site.private, isUnsized: response.length === undefined };
+    const options = {
+      encrypted: resolved.site.private,
+      isUnsized: response.length === undefined,
+      // A preload must not fail because of other downloads.
+      optionalBytes: isBackground ? undefined : response.length,
+    };
     let writer: ContentWriter | undefined = new ContentWriter(
       this.#context.deps,
       options,

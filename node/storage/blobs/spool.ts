@@ -15,7 +15,7 @@ import { Extent, type FileStamp } from '../../../protocol/core/ports/extents.ts'
 import { totalLength } from '../../../protocol/core/total-length.ts';
 import { OpenFile } from '../../platform/open-file.ts';
 import type { DiskCalls } from '../disks/calls.ts';
-import type { DiskSpace, UnsizedBody } from '../disks/space.ts';
+import type { ArrivingBody, DiskSpace } from '../disks/space.ts';
 import type { ChunkCipher, Sealing } from './cipher.ts';
 import { diskError, withFolder } from './files.ts';
 import { type BlobFrame, encodeFrame, fileBytes, HEADER_BYTES } from './format.ts';
@@ -40,8 +40,8 @@ export interface WriterHost {
   failed(error: PresageError): PresageError;
   /** Undefined if the blob is not encrypted. */
   readonly cipher: ChunkCipher | undefined;
-  /** See `StoreOptions.isUnsized`. */
-  readonly isUnsized?: boolean | undefined;
+  /** Set if the body may be refused, so that it does not evict too much. */
+  readonly arriving?: ArrivingBody | undefined;
 }
 
 /**
@@ -63,7 +63,6 @@ export class Spool implements BlobWriter {
   /** The end of the file. */
   #position = HEADER_BYTES;
   #reserved = 0;
-  readonly #unsized: UnsizedBody | undefined;
   #file: OpenFile | undefined;
   /** Resolves when no piece waits, or after a failure. */
   #writing: Promise<void> | undefined;
@@ -73,7 +72,6 @@ export class Spool implements BlobWriter {
 
   constructor(host: WriterHost, follower: Follower | undefined) {
     this.#host = host;
-    this.#unsized = host.isUnsized ? host.space.beginUnsized() : undefined;
     this.#follower = host.cipher ? undefined : follower;
   }
 
@@ -124,7 +122,7 @@ export class Spool implements BlobWriter {
       );
       for (const result of results) if (result.status === 'rejected') throw result.reason;
       await this.#host.commit({ ...manifest, salt: cipher?.salt }, path, this.#reserved, file.seal());
-      this.#unsized?.end(true);
+      this.#host.arriving?.end(true);
       file.release();
       return manifest;
     } catch (error) {
@@ -208,7 +206,7 @@ export class Spool implements BlobWriter {
   /** Reserves the space for a file with a body of this size. */
   async #reserve(size: number): Promise<void> {
     const bytes = fileBytes({ size, encrypted: this.#host.cipher !== undefined }) - this.#reserved;
-    this.#unsized?.add(bytes);
+    this.#host.arriving?.add(bytes);
     if (bytes > 0) await this.#host.space.reserve(bytes);
     this.#reserved += bytes;
   }
@@ -260,7 +258,7 @@ export class Spool implements BlobWriter {
   }
 
   async #discard(): Promise<void> {
-    this.#unsized?.end(false);
+    this.#host.arriving?.end(false);
     this.#host.hasher.end?.();
     this.#host.space.release(this.#reserved);
     this.#reserved = 0;

@@ -16,7 +16,7 @@ import { bytesOf, type Extent, type FileStamp, type Piece } from '../../../proto
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { preparePageCache } from '../../platform/page-cache.ts';
 import type { DiskSet } from '../disks/disk-set.ts';
-import type { DiskSpace } from '../disks/space.ts';
+import type { ArrivingBody, DiskSpace } from '../disks/space.ts';
 import { checkManifest, FINISHED } from './assembler.ts';
 import { ChunkCipher } from './cipher.ts';
 import { BlobFiles, diskError } from './files.ts';
@@ -213,7 +213,9 @@ class FileBlobs implements Blobs {
     // Only a large body has a follower.
     const { hashesInThread = true } = this.#options;
     const hasher = follower && hashesInThread ? this.#hashing.hasher() : new ChunkHasher();
-    return new Spool({ ...this.#host(disk), path, cipher, hasher, isUnsized: options?.isUnsized }, follower);
+    const host = this.#host(disk);
+    const arriving = arrivingOn(host.space, options);
+    return new Spool({ ...host, path, cipher, hasher, arriving }, follower);
   }
 
   async resume(manifest: Manifest, options?: StoreOptions): Promise<BlobAssembler> {
@@ -416,4 +418,11 @@ class FileBlobs implements Blobs {
     this.#deps.metrics.gauge('blobs_disk_bytes', this.usage().diskBytes);
     this.#deps.metrics.gauge('blobs_memory_bytes', this.#memory.usedBytes);
   }
+}
+
+/** Returns the count that keeps a body, with those that arrive beside it, from emptying the store. A slice needs none. */
+function arrivingOn(space: DiskSpace, options: StoreOptions | undefined): ArrivingBody | undefined {
+  const { isUnsized, optionalBytes = 0 } = options ?? {};
+  if (isUnsized) return space.beginUnsized();
+  return optionalBytes > CHUNK_BYTES ? space.beginSized(optionalBytes) : undefined;
 }

@@ -1,7 +1,7 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
 
-/** Share of the budget up to which bodies without a length that arrive together may evict other files. */
-const UNSIZED_SHARE = 1 / 4;
+/** Share of the budget up to which bodies that arrive together may evict other files. */
+const ARRIVING_SHARE = 1 / 4;
 /** Share of the budget that larger ones leave free. The evictor starts before the disk is full, and cannot evict them. */
 const MARGIN_SHARE = 1 / 16;
 
@@ -13,8 +13,8 @@ export interface SpaceUser {
   free(bytes: number): Promise<number>;
 }
 
-/** Counts the bytes of one body without a length. */
-export interface UnsizedBody {
+/** Counts the bytes of one body that is being written. */
+export interface ArrivingBody {
   /** Throws `CONTENT_TOO_LARGE` if such bodies would evict beyond their share. */
   add(bytes: number): void;
   end(isKept: boolean): void;
@@ -33,6 +33,8 @@ export class DiskSpace {
   #awaited = 0;
   /** Bytes of the bodies without a length: those that are arriving, and all that were ever finished. */
   readonly #unsized = { arriving: 0, finished: 0 };
+  /** The large bodies with a length that are arriving. */
+  readonly #sized = new Set<{ readonly size: number; written: number }>();
 
   constructor(budget: number) {
     this.budget = budget;
@@ -87,9 +89,10 @@ export class DiskSpace {
    * One that exceeds the store would otherwise empty it, and still not fit. Space that is free later does not count,
    * because the evictor frees it ahead of the writers.
    */
-  beginUnsized(): UnsizedBody {
+  beginUnsized(): ArrivingBody {
     const all = this.#unsized;
-    const most = all.finished + Math.max(this.left - MARGIN_SHARE * this.budget, UNSIZED_SHARE * this.budget);
+    const most =
+      all.finished + Math.max(this.left - MARGIN_SHARE * this.budget, ARRIVING_SHARE * this.budget);
     let own = 0;
     return {
       add(bytes) {
@@ -106,6 +109,37 @@ export class DiskSpace {
         if (isKept) all.finished += own;
         own = 0;
       },
+    };
+  }
+
+  /**
+   * Begins a large body with a length. It is accepted if it arrives alone, fits into the free space, or stays within the share
+   * with the others. None of them can be evicted yet, so a few archives would otherwise displace all popular files. Each counts
+   * at most as much as this one, so that one huge download does not keep smaller files out of the store.
+   */
+  beginSized(size: number): ArrivingBody {
+    const all = this.#sized;
+    let [together, unwritten] = [size, size];
+    for (const other of all) {
+      together += Math.min(size, other.size);
+      unwritten += other.size - other.written;
+    }
+    const isAccepted =
+      all.size === 0 ||
+      together <= ARRIVING_SHARE * this.budget ||
+      unwritten <= this.left - MARGIN_SHARE * this.budget;
+    const own = { size, written: 0 };
+    if (isAccepted) all.add(own);
+    return {
+      add(bytes) {
+        if (!isAccepted)
+          throw new PresageError(
+            'CONTENT_TOO_LARGE',
+            'the bodies that arrive together do not fit into the free space',
+          );
+        own.written += bytes;
+      },
+      end: () => void all.delete(own),
     };
   }
 

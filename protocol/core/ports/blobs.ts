@@ -69,6 +69,8 @@ export interface StoreOptions {
   readonly encrypted: boolean;
   /** Whether the length is unknown, so that the blob may turn out not to fit. */
   readonly isUnsized?: boolean;
+  /** The length of a blob that should rather be refused than evict much, if other large ones are arriving. */
+  readonly optionalBytes?: number | undefined;
 }
 
 export interface BlobWriter {

@@ -13,14 +13,14 @@ const OLD = { tag: 7, bytes: 3_000, uses: 0.6, idleMs: 18 * 3_600_000 };
 function createPop() {
   const stored = { budgetBytes: 160e6, has: () => false, random: () => undefined };
   const utility = new ReplicaUtility('here' as PopId, stored, new PeerHoldings(), 4_096);
-  const store = (file: number, size: number, at: number) => {
+  const store = (file: number, size: number, at: number, source = 'plan') => {
     const replica = {
       key: `a/${file}`,
       key16: keyOf(file),
       site,
       size,
       status: 200,
-      source: 'plan',
+      source,
       headers: [],
     };
     utility.stored(replica as unknown as Replica, at);
@@ -29,16 +29,19 @@ function createPop() {
 }
 
 describe('A store that old small files have filled', () => {
-  it('keeps the newest large files until their demand can be known', () => {
-    const { utility, store } = createPop();
-    const files = [0, 1, 2, 3];
-    for (const file of files) store(file, 4e6, NOW);
-    const keptAt = (now: number) =>
-      files.filter(
-        (file) => utility.eviction.onDisk({ key16: keyOf(file) }, now) > utility.eviction.ofEntry(OLD, now),
-      );
-    expect([keptAt(NOW + 600_000), keptAt(NOW + 7_200_000)]).toEqual([[2, 3], []]);
-  });
+  it.each(['plan', 'client'])(
+    'keeps only the newest large files from a %s until their demand can be known',
+    (source) => {
+      const { utility, store } = createPop();
+      const files = [0, 1, 2, 3];
+      for (const file of files) store(file, 4e6, NOW, source);
+      const keptAt = (now: number) =>
+        files.filter(
+          (file) => utility.eviction.onDisk({ key16: keyOf(file) }, now) > utility.eviction.ofEntry(OLD, now),
+        );
+      expect([keptAt(NOW + 600_000), keptAt(NOW + 7_200_000)]).toEqual([[2, 3], []]);
+    },
+  );
 
   it('expects a replica to stay as long as the files that it evicts, although it does not track them', () => {
     const { utility, store } = createPop();

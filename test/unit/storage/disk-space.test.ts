@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { DiskSpace } from '../../../node/storage/disks/space.ts';
+import { attempt } from '../../../protocol/core/attempt.ts';
 
 /** A full disk of 100 bytes, of which `evictable` can be freed, one at a time. */
 function fullDisk(evictable: number): DiskSpace {
@@ -33,6 +34,16 @@ describe('DiskSpace', () => {
     const body = new DiskSpace(100).beginUnsized();
     body.add(90);
     expect(() => body.add(9)).toThrow('does not fit');
+  });
+
+  it('accepts a body with a length if it arrives alone, within one quarter, or into free space', () => {
+    const accepted = (space: DiskSpace, sizes: number[]) =>
+      sizes.filter((size) => attempt(() => space.beginSized(size).add(1) ?? true));
+    expect(accepted(fullDisk(100), [60, 20, 5, 5, 5, 5, 5])).toEqual([60, 5, 5, 5, 5]);
+    expect(accepted(new DiskSpace(100), [30, 31, 32, 33])).toEqual([30, 31, 32]);
+    const space = fullDisk(100);
+    space.beginSized(60).end(false);
+    expect(accepted(space, [61])).toEqual([61]);
   });
 
   it('evicts for as long as it takes, and lets no later writer take what is freed for another', async () => {
