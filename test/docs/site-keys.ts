@@ -87,7 +87,7 @@ const SETTING: Meanings<typeof SETTINGS> = {
   clientAddress:
     'Which requests carry [the client\'s address](origin-traffic.md#requests-of-clients): `true` (the default), `"passed"` or `false`',
   harmlessHeaders:
-    '[Unknown request headers](origin-traffic.md#request-headers) that change no response, such as `["want-digest"]`. After a change of the list, responses are fetched again.',
+    '[Unknown request headers](origin-traffic.md#request-headers) that change no response, such as `["x-requested-with"]`. After a change of the list, responses are fetched again.',
   staleWhileRevalidate:
     'How long an expired response is served at once while it is revalidated, such as `"6h"`. It overrules `s-maxage` and `stale-while-revalidate`, but not `must-revalidate` or a purge. It makes nothing storable.',
   body: 'The [body](../guides/rules.md#error-pages) of a `respond`, as text or as `{ file = "…" }`',

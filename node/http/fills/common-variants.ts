@@ -1,11 +1,24 @@
+import { hash } from 'node:crypto';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { areSame, fingerprintOf } from '../../../protocol/core/fingerprint.ts';
 import { commonVariant, type Replica } from '../../../protocol/core/replica.ts';
+import { SLICE_BYTES, type SlicedFile, sliceKey } from '../../../protocol/core/slices.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import type { StoredResponse } from '../cache/stored-response.ts';
-import { type Fields, withoutFields } from '../semantics/fields.ts';
+import { bodyIdOf, type StoredResponse } from '../cache/stored-response.ts';
+import type { OriginResponse } from '../origins/origin.ts';
+import type { CachePolicy } from '../semantics/cache-policy.ts';
+import { clientHeadersOf } from '../semantics/client-headers.ts';
+import { codingOf, type Fields, firstOf, withoutFields } from '../semantics/fields.ts';
+import { rangeIn } from '../semantics/ranges.ts';
 import { clearanceOf, unkeyedList } from '../semantics/unkeyed.ts';
-import { nameOf, personalOf, unkeyedPartOf } from '../semantics/variants.ts';
+import {
+  asWhole,
+  nameOf,
+  personalOf,
+  unkeyedPartOf,
+  unknownPartOf,
+  variantFor,
+} from '../semantics/variants.ts';
 import { ConstantHeaders } from './constant-headers.ts';
 import type { FillRequest, UpstreamRequest } from './fill.ts';
 import { fillFor } from './fill-request.ts';
@@ -19,6 +32,9 @@ import { backgroundRequest, detached, fieldsSelecting } from './requests.ts';
 // client sends the same value, a second one never comes. The common variant is then fetched after the first response,
 // and is *cleared* for that value: peers can have it, but requests with another value still miss.
 //
+// A range of a large file is not stored as a particular variant, and has no body to compare. There, the same strong ETag and
+// total length stand for the same body. The background request fetches the head, and the clients' later ranges the slices.
+//
 // - The shared response always comes from a request without the unknown headers.
 // - It is stored only if it has the body that the clients got.
 // - A failed attempt is remembered for that body, and `constant-headers.ts` backs off for headers that keep mattering.
@@ -29,6 +45,11 @@ const LIFETIME_MIN_MS = 30_000;
 /** The parts of a variant key by which Next.js selects a form of a page. They identify no client. */
 const ROUTING = /^(rsc|next-router-[a-z-]+)\n(?:-|=([ -~]*))\n/gm;
 
+/** The response that clients with unknown headers have got, and the common variant that should equal it. */
+interface Model extends Pick<StoredResponse, 'status' | 'headers' | 'file' | 'bodyId'> {
+  readonly variant: string;
+}
+
 /** Fetches the common variant of resources that clients request with unknown headers. */
 export class CommonVariants {
   readonly #context: EdgeContext;
@@ -36,6 +57,9 @@ export class CommonVariants {
   readonly #constant: ConstantHeaders;
   /** Bodies for which the request is in progress, or got another response. */
   readonly #tried = new BoundedMap<string, true>(TRIED_MAX);
+  /** The unknown headers for which the origin has sent a range of a version, and the last ones of each version. */
+  readonly #ranges = new BoundedMap<string, true>(TRIED_MAX);
+  readonly #lastOfVersion = new BoundedMap<string, string>(TRIED_MAX);
 
   /** `complete` runs a fill without a client. */
   constructor(context: EdgeContext, complete: (request: FillRequest) => Promise<Replica | undefined>) {
@@ -49,19 +73,16 @@ export class CommonVariants {
    * that body, it serves all requests. After one, it is cleared only for the same values. Never rejects.
    */
   async consider(request: UpstreamRequest, replica: Replica): Promise<void> {
-    const { resolved, lines } = request;
+    const { resolved } = request;
     const { deps, options } = this.#context;
     if (!options.makesBackgroundRequests) return;
     const { site, key16 } = resolved;
     const stored = this.#context.stored(replica, site);
     const { status, lifetimeMs, bodyId } = stored;
     const variant = commonVariant(replica.variant);
-    const repeated = this.#context.repeated.fieldsFor(site, resolved.key, replica.clientHeaders);
-    const fields = selecting(variant, withoutFields(repeated, 'origin'));
-    // A personal header that Vary names does matter.
-    const personal = personalOf(lines, stored.names).map(nameOf);
-    const mayNotMatter = personal.length > 0 && !personal.some((name) => stored.names.includes(name));
-    if (!fields || status >= 300 || lifetimeMs === 0 || resolved.signed || !mayNotMatter) return;
+    const fields = this.#fieldsFor(request, variant, replica.clientHeaders);
+    if (!fields || status >= 300 || !mayNotMatter(request, stored)) return;
+    const model = { status, headers: stored.headers, file: stored.file, bodyId, variant };
     const fingerprint = fingerprintOf(stored, bodyId);
     const equal = (await deps.index.load(key16))
       .filter((other) => other.configHash === replica.configHash && commonVariant(other.variant) === variant)
@@ -69,39 +90,71 @@ export class CommonVariants {
       .filter((other) => areSame(fingerprintOf(other, other.bodyId), fingerprint, 'body'));
     const evidence = equal.filter((other) => other.clearance === undefined);
     if (evidence.some((other) => !other.isParticular && other.fresh(deps.demand.now()))) return;
-    if (evidence.length >= 2) return void (await this.#fetch(request, stored, fields, undefined));
+    if (evidence.length >= 2) return void (await this.#fetch(request, model, fields, undefined));
     const isCleared = equal.some(
       (other) => !other.isParticular && deps.index.validity(other.replica) === 'valid',
     );
     if (!isCleared && lifetimeMs >= LIFETIME_MIN_MS && deps.cluster?.hasPeers())
-      await this.#clear(request, stored, fields);
+      await this.#clear(request, model, fields);
   }
 
-  async #clear(request: UpstreamRequest, stored: StoredResponse, fields: Fields): Promise<void> {
+  /** Like `consider`, for a storable response that is only passed on, because it is a range or too large. Never rejects. */
+  async considerPart(request: UpstreamRequest, response: OriginResponse, policy: CachePolicy): Promise<void> {
     const { resolved, lines } = request;
-    const { headers } = stored;
+    const { deps, options } = this.#context;
+    const { headers } = response;
+    const [validator = '', size = 0] = [firstOf(headers, 'etag'), rangeIn(response)?.size];
+    if (!validator.startsWith('"') || size <= SLICE_BYTES || !mayNotMatter(request, policy)) return;
+    const variant = commonVariant(variantFor(lines, asWhole(response)));
+    const file = { key: resolved.key, size, validator, coding: codingOf(headers), variant };
+    const [version, part] = [versionOf(request, file), unknownPartOf(lines)];
+    const hasTwoValues = (this.#lastOfVersion.get(version) ?? part) !== part;
+    this.#lastOfVersion.set(version, part);
+    this.#ranges.set(version + part, true);
+    const fields = this.#fieldsFor(request, variant, clientHeadersOf(lines));
+    if (!fields || !options.makesBackgroundRequests) return;
+    const model = { status: 200, headers, file, bodyId: bodyIdOf(file, ''), variant };
+    const held = (await deps.index.load(resolved.key16))
+      .filter((replica) => replica.variant === variant && deps.index.validity(replica) === 'valid')
+      .map((replica) => this.#context.stored(replica, resolved.site))
+      .find((stored) => stored.fresh(deps.demand.now()));
+    if (held && held.clearance === undefined) return;
+    // A head that is cleared for another value is the evidence of that value.
+    const isOfOther = held?.bodyId === model.bodyId && !held.selectedBy(lines);
+    if (hasTwoValues || isOfOther) await this.#fetch(request, model, fields, undefined);
+    else if (!held) await this.#clear(request, model, fields);
+  }
+
+  /** Whether the origin has sent this version for the unknown headers of a request, so that its slices need none of them. */
+  hasSent(request: UpstreamRequest, file: SlicedFile): boolean {
+    return this.#ranges.has(versionOf(request, file) + unknownPartOf(request.lines));
+  }
+
+  #fieldsFor({ resolved }: UpstreamRequest, variant: string, clientHeaders?: string): Fields | undefined {
+    const repeated = this.#context.repeated.fieldsFor(resolved.site, resolved.key, clientHeaders);
+    return selecting(variant, withoutFields(repeated, 'origin'));
+  }
+
+  async #clear(request: UpstreamRequest, model: Model, fields: Fields): Promise<void> {
+    const { resolved, lines } = request;
+    const { headers } = model;
     const names = unkeyedList(lines, headers);
     // Cookies belong to one person, who stays at one PoP.
     if (names === '' || names.split(' ').includes('cookie')) return;
-    await this.#constant.attempt(`${resolved.site.id} ${names}`, unkeyedPartOf(lines, stored), () =>
-      this.#fetch(request, stored, fields, clearanceOf(lines, headers, resolved.key16)),
+    await this.#constant.attempt(`${resolved.site.id} ${names}`, unkeyedPartOf(lines, model), () =>
+      this.#fetch(request, model, fields, clearanceOf(lines, headers, resolved.key16)),
     );
   }
 
   /** Returns whether the common variant has the body of `model`, or `undefined` if that was tried before. */
   async #fetch(
     { resolved, requester }: UpstreamRequest,
-    model: StoredResponse,
+    model: Model,
     fields: Fields,
     clearance: string | undefined,
   ): Promise<boolean | undefined> {
     const { deps, options } = this.#context;
-    const id = [
-      resolved.key16,
-      resolved.effectiveRules.configHash,
-      commonVariant(model.replica.variant),
-      model.bodyId,
-    ].join();
+    const id = [resolved.key16, resolved.effectiveRules.configHash, model.variant, model.bodyId].join();
     if (this.#tried.has(id)) return undefined;
     this.#tried.set(id, true);
     deps.metrics.count('edge_refetched_total');
@@ -113,6 +166,24 @@ export class CommonVariants {
     return common !== undefined;
   }
 }
+
+/** Whether a response could be the same for all clients. A personal header that Vary names does matter. */
+function mayNotMatter(
+  { resolved, lines }: UpstreamRequest,
+  { names, lifetimeMs }: Pick<CachePolicy, 'names' | 'lifetimeMs'>,
+): boolean {
+  const personal = personalOf(lines, names).map(nameOf);
+  return (
+    lifetimeMs > 0 &&
+    !resolved.signed &&
+    personal.length > 0 &&
+    !personal.some((name) => names.includes(name))
+  );
+}
+
+/** Names a version of a file under the present rules. */
+const versionOf = ({ resolved }: UpstreamRequest, file: SlicedFile): string =>
+  hash('sha256', resolved.effectiveRules.configHash + sliceKey({ file, index: 0 }));
 
 /** Like `fieldsSelecting`, but also for the pages of Next.js. */
 function selecting(variant: string, repeated: Fields): Fields | undefined {

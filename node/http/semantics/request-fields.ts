@@ -106,6 +106,8 @@ const COMMON = [
   // Proxies, media players and package managers
   ...['cdn-loop', 'surrogate-capability', 'cmcd-*', 'icy-metadata', 'npm-*', 'pacote-*'],
   ...['docker-distribution-api-version', 'getcontentfeatures.dlna.org'],
+  // aria2 and Mastodon. Neither header can name a person, unlike the Signature that may come with Date.
+  ...['want-digest', 'date'],
 ];
 /** No ordinary value of a harmless header contains markup, which an origin might copy into a page. */
 const MARKUP = /<[a-z/!]/i;

@@ -7,7 +7,7 @@ import { type OriginUnderTest, type Seen, startOrigin } from './origin.ts';
 
 type Headers = Record<string, string>;
 
-const DIGEST = { 'want-digest': 'SHA-256;q=1' };
+const DIGEST = { 'x-digest': 'SHA-256;q=1' };
 
 let origin: OriginUnderTest;
 let under: EdgeUnderTest;
@@ -47,7 +47,7 @@ describe('A constant unknown header', () => {
     await begin(() => 'file');
     for (const kind of ['fwd=uri-miss', 'hit']) {
       const { headers } = await get('/a', DIGEST);
-      expect(headers['cache-status']).toMatch(new RegExp(`; ${kind}.*; unkeyed="want-digest"$`));
+      expect(headers['cache-status']).toMatch(new RegExp(`; ${kind}.*; unkeyed="x-digest"$`));
       expect(JSON.stringify(headers)).not.toMatch(/SHA-256|presage-(unkeyed|cleared)/);
       await stored(2);
     }
@@ -64,7 +64,7 @@ describe('A constant unknown header', () => {
       expect(headers['presage-cleared']).toBeUndefined();
     }
     expect(origin.seen).toHaveLength(2);
-    expect(Object.keys(background()[0]?.headers ?? {}).join()).not.toMatch(/want-digest/);
+    expect(Object.keys(background()[0]?.headers ?? {}).join()).not.toMatch(/x-digest/);
   });
 
   it('is cleared for the form of a page that Next.js has asked for', async () => {
@@ -129,20 +129,20 @@ describe('A constant unknown header', () => {
 });
 
 describe('harmlessHeaders', () => {
-  const site = { rules: [{ path: ['/files/*'], harmlessHeaders: ['Want-*', '!referer'] }] };
+  const site = { rules: [{ path: ['/files/*'], harmlessHeaders: ['X-Dig*', '!referer'] }] };
 
   it('lets clients share a response from the first request on', async () => {
     await begin(() => 'file', site);
     expect((await get('/files/a', DIGEST)).headers['cache-status']).not.toContain('unkeyed');
     await stored(1);
     expect((await get('/files/a')).headers['cache-status']).toContain('; hit');
-    expect(origin.seen.map(({ headers }) => headers['want-digest'])).toEqual([DIGEST['want-digest']]);
+    expect(origin.seen.map(({ headers }) => headers['x-digest'])).toEqual([DIGEST['x-digest']]);
   });
 
   it('applies only to the paths of its rule, and can distrust a usual header', async () => {
     await begin(() => 'file', site);
     const sent = { ...DIGEST, referer: 'http://a/' };
-    expect((await get('/other', sent)).headers['cache-status']).toContain('unkeyed="want-digest"');
+    expect((await get('/other', sent)).headers['cache-status']).toContain('unkeyed="x-digest"');
     expect((await get('/files/a', sent)).headers['cache-status']).toContain('unkeyed="referer"');
   });
 });
