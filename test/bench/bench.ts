@@ -30,6 +30,7 @@ interface BenchModule {
 const BENCHES: Record<string, () => Promise<BenchModule>> = {
   agree: () => import('./agree/agree.ts'),
   bystander: () => import('./bystander/bystander.ts'),
+  crowds: () => import('./crowds/crowds.ts'),
   dns: () => import('./dns/dns.ts'),
   forecast: () => import('./forecast/forecast.ts'),
   foresight: () => import('./foresight.ts'),

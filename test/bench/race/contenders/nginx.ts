@@ -19,7 +19,7 @@ user root;
 worker_processes 1;
 pid pid;
 error_log log warn;
-events { worker_connections 4096; }
+events { worker_connections 16384; }
 http {
   access_log off;
   sendfile on;
