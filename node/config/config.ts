@@ -4,6 +4,7 @@ import { dirname, resolve } from 'node:path';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { machineBytes } from './cgroups.ts';
 import { budgetOf } from './disks.ts';
+import { openFilesLimit } from './files-limit.ts';
 import {
   CONFIG_FILE,
   DEFAULT_SITE_KEYS,
@@ -208,6 +209,7 @@ function fitDefaults(values: Map<ConfigPath, unknown>, entries: readonly ConfigE
   // A limit that the operator has set for the origin covers the passed requests too.
   if (!hasDefault('http.originTimeout')) setDefault('http.passTimeout', http.originTimeout);
   if (!hasDefault('http.originConnections')) setDefault('http.passConnections', 0);
+  setDefault('http.connections', Math.max(http.connections, Math.floor((openFilesLimit() ?? 0) / 2)));
   if (p2p.transfer) setDefault('p2p.transfer', defaultTransfer(p2p.transfer, p2p));
   // The store follows its budget, and then the caches shrink to fit the memory.
   for (const [path, value] of Object.entries(storageDefaults(config, totalBytes)))

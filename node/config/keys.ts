@@ -214,10 +214,18 @@ export const KEYS = {
   'http.connections': key(
     KINDS.positive,
     16_384,
-    'Maximum connections of clients. One client network (/24 or /48) gets at most an eighth.',
+    'Maximum connections of clients. The default grows to half of the limit of open files.',
   ),
-  'http.client.requests': key(KINDS.positive, 1_024, 'Maximum requests in flight of one client network.'),
-  'http.client.misses': key(KINDS.positive, 150, 'Maximum fetches per second for one client network.'),
+  'http.client.requests': key(
+    KINDS.positive,
+    1_024,
+    'Maximum requests in flight of one client network. Further ones wait, but get 429 at once if you lower this.',
+  ),
+  'http.client.misses': key(
+    KINDS.positive,
+    150,
+    'Maximum fetches per second for one client network. Further ones wait for up to 30 s, or 5 s if you lower this.',
+  ),
   'http.client.bandwidth': key(KINDS.rate, '100MiB/s', 'Maximum rate from origins for one client network.'),
   'http.trusted': key(
     KINDS.networks,

@@ -4,7 +4,6 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { ReplicatorStatus } from '../../actors/replication/replicator.ts';
 import type { Holdings } from '../../actors/services/certificates/holdings.ts';
 import type { AccuracyRow } from '../../forecasting/demand/accuracy.ts';
-import { RETIRED_LIMITS } from '../../protocol/core/ports/limits.ts';
 import { mainOriginsOf } from '../../protocol/sites/origins.ts';
 import type { SiteFailures } from '../admin/monitor/site-failures.ts';
 import { forecasterStatus } from '../admin/rpc/methods/actor-queries.ts';
@@ -34,11 +33,7 @@ export function sampleGauges(metrics: MetricsRegistry, parts: Parts, origins: Or
   metrics.gauge('build_info', 1, { version: VERSION, node: process.versions.node });
   metrics.gauge('pop_info', 1, { name: identity.name, region: identity.region });
   metrics.gauge('storage_budget_bytes', config.storage.budget);
-  for (const limit of Object.keys(RETIRED_LIMITS)) {
-    metrics.gauge('limit_max', 0, { limit });
-    metrics.gauge('limit_used', 0, { limit });
-    metrics.count('limit_rejected_total', { limit }, 0);
-  }
+  metrics.trackRetired();
   metrics.sample('storage_used_bytes', () => store.replicas.usage().diskBytes);
   metrics.sample('filesystem_avail_bytes', () =>
     statfs(config.dataDir).then(({ bavail, bsize }) => bavail * bsize),

@@ -10,7 +10,7 @@ import type { BlobPlace } from '../storage/blobs/chunk-file.ts';
 import { invalidationsOf } from '../storage/invalidations.ts';
 import type { Pop } from './pop.ts';
 
-/** Share of `memory.total` for the unsent responses of all threads, and at most the same for their copies. */
+/** Share of `memory.total` for the compressed bodies of all threads, and at most the same for their copies. */
 const MEMORY_SHARE = 1 / 32;
 /**
  * Memory for the copies of one thread: a share of `storage.memory`, within bounds. Small ones are mostly objects, which
@@ -34,15 +34,17 @@ export async function startHttpThreads(
   const threads = httpWorkers(config, usableCores(), memory.limit.max);
   if (threads === 0) return;
   const { HttpThreads } = await import('../http/threads/threads.ts');
-  const unsentBytes = Math.ceil((MEMORY_SHARE * memory.limit.max) / threads);
+  const shareBytes = Math.ceil((MEMORY_SHARE * memory.limit.max) / threads);
   const wantedBytes = Math.max(COPIES.leastBytes, Math.ceil(COPIES.share * config.storage.memory));
-  const copyBytes = Math.min(wantedBytes, COPIES.mostBytes, unsentBytes);
+  const copyBytes = Math.min(wantedBytes, COPIES.mostBytes, shareBytes);
+  // The other half is for the memory through which the threads share them.
+  const formBytes = Math.ceil(shareBytes / 2);
   const keepsHeads = config.accessLog.format !== 'off' || config.traces.endpoint !== undefined;
   const entries = store.replicas.shared;
   const folders = store.disks.paths.map((path) => join(path, 'responses'));
   const place = { self: identity.self, entries: entries.memory, folders, blobs };
   const started = await HttpThreads.start(
-    { threads, keepsHeads, copyBytes, unsentBytes, entries, store: place },
+    { threads, keepsHeads, copyBytes, formBytes, entries, store: place },
     edge.core,
     invalidationsOf(store),
   );

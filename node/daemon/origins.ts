@@ -5,12 +5,12 @@ import { type Problem, problem } from '../../protocol/core/problems.ts';
 import { OwnAudience } from '../../protocol/sites/audience.ts';
 import { routesOf } from '../../protocol/sites/origins.ts';
 import type { Config } from '../config/config.ts';
+import { openFilesLimit } from '../config/files-limit.ts';
 import { createOrigin } from '../http/origins/client.ts';
 import { OriginHealth } from '../http/origins/health.ts';
 import type { OriginOptions } from '../http/origins/options.ts';
 import type { OriginClient } from '../http/origins/origin.ts';
 import { Secrets, secretsDirectory } from '../http/origins/secrets.ts';
-import { openFilesLimit } from '../platform/open-files.ts';
 import type { OnClose } from './pop.ts';
 
 /** How long a skipped origin stays a problem without a further failure, real ms. A spare one gets no requests. */

@@ -201,7 +201,7 @@ function* resourceProblems({
   if (memory.spareBytes <= 0)
     yield problem(
       'MEMORY_SHORT',
-      'memory is short, so requests may be rejected',
+      'memory is short, so clients may have to wait, or lose their connections',
       'raise memory.total, or lower storage.memory',
     );
 }

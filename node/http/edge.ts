@@ -128,6 +128,7 @@ export class Edge {
     this.sample.countryOf = clients.countryOf;
     this.knownUrls = reports.knownUrls;
     const exchanges = new Exchanges(context, clients);
+    context.isStrained = () => exchanges.quotas.isStrained;
     this.witness = reports.witness;
     const admission = new Admission(options, {
       clock,

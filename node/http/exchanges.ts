@@ -4,15 +4,15 @@ import type { Key16 } from '../../protocol/core/ids.ts';
 import { totalLength } from '../../protocol/core/total-length.ts';
 import { mayAct } from '../../protocol/sites/actions.ts';
 import type { Refusal } from './admission/admission.ts';
-import type { Clients } from './admission/client.ts';
+import type { Client, Clients } from './admission/client.ts';
 import type { Admitted, Exchange } from './admission/exchange.ts';
+import { kindOf } from './admission/fetch-queue.ts';
 import { type QuotaDeps, Quotas } from './admission/quotas.ts';
 import { isPrivate } from './admission/request.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { PendingLease } from './cache/lease-issuer.ts';
 import { type ClientChannel, sendInterim } from './delivery/delivery.ts';
-import { abortStalled } from './delivery/stalled-responses.ts';
-import { hasBody } from './messages/messages.ts';
+import { type HttpRequest, hasBody } from './messages/messages.ts';
 
 /** An exchange, with the properties that only delivery and reports may use. */
 export interface OpenExchange extends Exchange, ClientChannel {
@@ -58,12 +58,14 @@ export class Exchanges {
     this.#context = context;
     this.#clients = clients;
     this.quotas = new Quotas(options.quotas, deps);
-    const { memory } = deps;
-    memory?.onExhausted(() => abortStalled(this.inProgress, memory.limit));
   }
 
   get inProgress(): readonly OpenExchange[] {
     return this.#open.values();
+  }
+
+  clientOf(message: HttpRequest): Client {
+    return this.#clients.of(message);
   }
 
   /** Whether a pipelined request must wait for the earlier ones, because it would take their share of a quota. */
@@ -108,7 +110,7 @@ export class Exchanges {
     }
   }
 
-  /** Throws `HTTP_LIMITED` or `HTTP_OVERLOADED`. */
+  /** Throws `HTTP_LIMITED`. */
   #begin(
     admitted: Admitted,
     { message, response }: ClientChannel,
@@ -126,7 +128,7 @@ export class Exchanges {
       bypass,
       action,
       signIn,
-      permit: this.quotas.admit(client),
+      permit: this.quotas.admit(client, kindOf(request.method)),
       hasBody: hasBody(message),
       pipeBody: (destination) => void message.pipe?.(destination),
       interim(status, fields) {

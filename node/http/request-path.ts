@@ -1,6 +1,6 @@
 import type { Admission, AdmissionVerdict, Arrived, Refusal } from './admission/admission.ts';
 import { type Admitted, type Exchange, takesHints } from './admission/exchange.ts';
-import { FLOODED } from './admission/fetch-queue.ts';
+import { kindOf } from './admission/fetch-queue.ts';
 import type { Cache, Found } from './cache/cache.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { PendingLease } from './cache/lease-issuer.ts';
@@ -135,15 +135,13 @@ async function lookUp(parts: Parts, exchange: Exchange): Promise<Found> {
   return found.stale?.validity === 'unconfirmed' ? confirmations.resolve(exchange, found.stale) : found;
 }
 
-/** Throws `HTTP_OVERLOADED` during a flood, unless the response `isStored` and only needs its revalidation. */
-function turnToFetch(
-  { exchanges: { quotas } }: Parts,
-  { client, permit }: Exchange,
+/** Rejects with `HTTP_OVERLOADED` after a long wait, unless the response `isStored` and only needs its revalidation. */
+const turnToFetch = (
+  { exchanges }: Parts,
+  { request, permit }: Exchange,
   isStored = false,
-): Promise<void> | undefined {
-  if (!isStored && !quotas.admitFetch(client)) throw FLOODED;
-  return quotas.fetches.turn()?.then(() => permit.signal.throwIfAborted());
-}
+): Promise<void> | undefined =>
+  exchanges.quotas.fetches.turn(permit.network, isStored ? 'cached' : kindOf(request.method), permit.signal);
 
 /** Gives a reply all the bytes that its request wants: those of a file that has grown, and those of its slices. */
 async function completed({ misses, slices }: Parts, exchange: Exchange, chosen: Reply): Promise<Reply> {

@@ -1,4 +1,5 @@
 import { getHeapStatistics } from 'node:v8';
+import { isMainThread } from 'node:worker_threads';
 import { attempt } from '../../protocol/core/attempt.ts';
 import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
 import { sleep, untilTick } from '../../protocol/core/ports/waiting.ts';
@@ -20,8 +21,8 @@ const SAMPLE_BYTES = 2 * 1024 * 1024;
 const DOWNLOAD_RATE = { perSpareByte: 2, least: 4 * 1024 * 1024 };
 /** Share of the heap limit of V8 that clients must not fill. */
 const HEAP_RESERVE_SHARE = 0.2;
-/** Share of the reserves that is left when memory counts as exhausted. */
-const EXHAUSTED_SHARE = 2 / 3;
+/** Share of the reserves that is left when memory counts as exhausted, and as critical. With all of them, it is short. */
+const LEFT_SHARE = { exhausted: 2 / 3, critical: 1 / 3 };
 /** Intervals at which free memory is returned to the operating system, while that is urgent and otherwise, real ms. */
 const TRIM_MS = { urgent: 1_000, usual: 10_000 };
 /** Growth since the lowest measurement after the last return that makes the next one urgent. */
@@ -35,6 +36,12 @@ const GROWTH_SHARE = 0.02;
 /** Interval of forced collections while memory is short but does not grow, real ms. */
 const RETRY_MS = 10_000;
 
+/** By how much memory is beyond each level. Zero or less if it has not reached that one. */
+export interface Lack {
+  readonly exhaustedBytes: number;
+  readonly criticalBytes: number;
+}
+
 /** The memory of the process, as far as load shedding needs to know it. */
 export interface Memory {
   /** Memory that clients may still take. Zero or less if it is short. */
@@ -43,11 +50,13 @@ export interface Memory {
   readonly limit: Limit;
   /** Counts bytes of a large download. Returns a promise if it must pause. */
   received(bytes: number): Promise<void> | undefined;
-  /** Sets the function that frees memory. It is called ten times per second while memory is exhausted. */
-  onExhausted(shed: () => void): void;
+  /** Counts memory that a client has made this thread take. One turn of the event loop can take too much to wait for a timer. */
+  took(bytes: number): void;
+  /** Adds a function that frees memory. It is called ten times per second while memory is short. */
+  onShort(shed: (lack: Lack) => void): void;
 }
 
-/** Compares resident memory with `memory.total`, and the heap with the limit of V8. */
+/** Compares resident memory with `memory.total`, and the heap of its thread with the limit of V8. Each HTTP thread has one. */
 export class MemoryMonitor implements Memory {
   spareBytes = 0;
   isExhausted = false;
@@ -60,16 +69,17 @@ export class MemoryMonitor implements Memory {
   #unmeasuredBytes = 0;
   /** Whether load was shed since the last forced collection. */
   #hasShed = false;
-  #shed: (() => void) | undefined;
+  #lack: Lack = { exhaustedBytes: 0, criticalBytes: 0 };
+  readonly #sheds: ((lack: Lack) => void)[] = [];
   #cancel: (() => void) | undefined;
 
   /** Without `totalBytes`, the limit is the memory of the container or the machine. */
   constructor(totalBytes: number | undefined, { clock, metrics }: Pick<World, 'clock' | 'metrics'>) {
     const max = totalBytes ?? machineBytes();
     const limit = declareLimit(metrics, 'memory.total', { max, used: () => process.memoryUsage.rss() });
-    const reject = () => {
+    const reject = (times?: number) => {
       this.#hasShed = true;
-      limit.reject();
+      limit.reject(times);
     };
     this.#countPause = limit.reject;
     this.limit = { ...limit, reject };
@@ -89,8 +99,15 @@ export class MemoryMonitor implements Memory {
     return sleep(this.#clock, delayMs);
   }
 
-  onExhausted(shed: () => void): void {
-    this.#shed = shed;
+  took(bytes: number): void {
+    this.#unmeasuredBytes += bytes;
+    if (this.#unmeasuredBytes < SAMPLE_BYTES) return;
+    this.#measure();
+    if (this.isExhausted) this.#shed();
+  }
+
+  onShort(shed: (lack: Lack) => void): void {
+    this.#sheds.push(shed);
   }
 
   close(): void {
@@ -101,9 +118,18 @@ export class MemoryMonitor implements Memory {
     const resident = this.#measure();
     const delayMs = Math.min(SAMPLE.mostMs, Math.max(SAMPLE.leastMs, this.spareBytes / SAMPLE.bytesPerMs));
     this.#cancel = this.#clock.after(untilTick(this.#clock, delayMs), () => this.#sample());
-    if (this.isExhausted) this.#shed?.();
+    if (isMainThread) this.#trimIfDue(this.#clock.monotonic(), resident);
+    // Collect first, so that no client loses its connection to garbage.
+    this.#collectIfDue(resident);
+    if (this.spareBytes <= 0) this.#shed();
+  }
+
+  #shed(): void {
+    for (const shed of this.#sheds) shed(this.#lack);
+  }
+
+  #collectIfDue(resident: number): void {
     const startedAt = this.#clock.monotonic();
-    this.#trimIfDue(startedAt, resident);
     const last = this.#collected;
     const nextAt = last.at + last.tookMs / COLLECTING_SHARE[this.isExhausted ? 'exhausted' : 'short'];
     const hasGrown = resident > last.resident + GROWTH_SHARE * this.limit.max;
@@ -137,7 +163,8 @@ export class MemoryMonitor implements Memory {
         ((1 - share * HEAP_RESERVE_SHARE) * heapMax - heap) * BYTES_PER_HEAP_BYTE,
       );
     this.#unmeasuredBytes = 0;
-    this.isExhausted = below(EXHAUSTED_SHARE) <= 0;
+    this.#lack = { exhaustedBytes: -below(LEFT_SHARE.exhausted), criticalBytes: -below(LEFT_SHARE.critical) };
+    this.isExhausted = this.#lack.exhaustedBytes >= 0;
     this.spareBytes = below(1);
     const spare = Math.max(0, this.spareBytes);
     const perSecond = Math.max(DOWNLOAD_RATE.least, DOWNLOAD_RATE.perSpareByte * spare);

@@ -1,5 +1,5 @@
 import { Counter, Gauge, Registry } from 'prom-client';
-import { LIMITS, type LimitGauge, type LimitName } from '../../protocol/core/ports/limits.ts';
+import { type LimitGauge, type LimitName, RETIRED_LIMITS, unitOf } from '../../protocol/core/ports/limits.ts';
 import {
   type CounterName,
   type GaugeName,
@@ -104,6 +104,12 @@ export class MetricsRegistry implements Metrics {
     this.count('limit_rejected_total', { limit }, 0);
   }
 
+  /** Gives a row to each retired limit that nothing has declared. */
+  trackRetired(): void {
+    for (const limit of Object.keys(RETIRED_LIMITS) as LimitName[])
+      if (!this.#limits.has(limit)) this.track(limit, { max: 0 });
+  }
+
   recordUse(limit: LimitName, value: number): void {
     if (!this.#peaks.has(limit)) this.#peaks.set(limit, new RecentPeak());
     this.#peaks.get(limit)?.add(value, performance.now());
@@ -122,7 +128,7 @@ export class MetricsRegistry implements Metrics {
     return Promise.all(
       sorted.map(async ([name, { max }]) => {
         const rejected = await this.value('limit_rejected_total', { limit: name });
-        return { name, unit: LIMITS[name].unit, max, used: this.#useOf(name), rejected };
+        return { name, unit: unitOf(name), max, used: this.#useOf(name), rejected };
       }),
     );
   }

@@ -1,14 +1,34 @@
-import { readFileSync } from 'node:fs';
-import { attempt } from '../../protocol/core/attempt.ts';
+import { closeSync, openSync } from 'node:fs';
+import type { Metrics } from '../../protocol/core/ports/metrics.ts';
+import { openFilesLimit } from '../config/files-limit.ts';
 
 /** Descriptors for everything but clients: origins, peers, the store and threads. */
 const OTHER_FILES = 2_048;
+/** Their share of a low limit. It must cover the fetches of a few turns, which dial before the next check sees their files. */
+const RESERVED_SHARE = 1 / 4;
 
-/** Returns how many files this process may have open, or `undefined` if the system does not tell or has no limit. */
-export function openFilesLimit(): number | undefined {
-  const limits = attempt(() => readFileSync('/proc/self/limits', 'utf8')) ?? '';
-  const [, soft] = /^Max open files +(\d+)/m.exec(limits) ?? [];
-  return soft === undefined ? undefined : Number(soft);
+/** The first descriptor of those that are kept for the store, the peers and short requests. */
+let firstReserved: number | undefined;
+
+/**
+ * Whether only the reserve of descriptors is left, which no long-lived connection may take. Counts that as a rejection. The
+ * system gives out the lowest free number, so one file shows it.
+ */
+export function lacksFiles(metrics: Metrics): boolean {
+  if (firstReserved === undefined) {
+    const limit = openFilesLimit() ?? Number.POSITIVE_INFINITY;
+    firstReserved = limit - Math.min(OTHER_FILES, RESERVED_SHARE * limit);
+  }
+  let isLacking: boolean;
+  try {
+    const lowest = openSync('/dev/null', 'r');
+    closeSync(lowest);
+    isLacking = lowest >= firstReserved;
+  } catch (error) {
+    isLacking = /^E[MN]FILE$/.test(String((error as NodeJS.ErrnoException).code));
+  }
+  if (isLacking) metrics.count('limit_rejected_total', { limit: 'process.files' });
+  return isLacking;
 }
 
 /** Returns the problem and its remedy if a limit of open files is too low for `http.connections`. */

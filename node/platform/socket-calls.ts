@@ -16,8 +16,8 @@ const SHUT_RD = 0;
 /** Size of `struct sockaddr_un`, the largest address. */
 const ADDRESS_BYTES = 110;
 
-/** Connections that may wait for a restart. The system caps this at `net.core.somaxconn`. */
-export const KEPT_BACKLOG = 65_535;
+/** Connections that may wait for a busy thread, or for a restart. The system caps this at `net.core.somaxconn`. */
+export const LISTEN_BACKLOG = 65_535;
 
 export type SocketAddress = { readonly protocol: 'tcp' | 'udp' } & (
   | { readonly host: string; readonly port: number }

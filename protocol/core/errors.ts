@@ -265,8 +265,8 @@ export const ERRORS = {
     'If the address is your own proxy, add it to `http.trusted`. Otherwise, `presage status` shows which limit under `http.client` to raise.',
   ],
   HTTP_OVERLOADED: [
-    'The PoP has too little memory for this request, too many streams of its kind, or more misses than it can fetch.',
-    'Raise `memory.total`, or lower `storage.memory` or `memory.history`. For more streams, raise `http.connections`. For more misses, add PoPs. `presage status` names the limit.',
+    'The request has waited too long for the processor or for memory, or the PoP has run out of open files.',
+    'Raise `memory.total`, or lower `storage.memory` or `memory.history`. For more streams, raise the limit of open files. For more misses, add PoPs. `presage status` names the limit.',
   ],
   HTTP_INSECURE: [
     'A request without TLS was redirected, because its site has `httpsRedirect`.',

@@ -258,7 +258,7 @@ function limitsPage(): string {
     '## Sites\n\nA charter or configuration file beyond these limits is refused, and the error names the limit.',
     table(['what', 'maximum'], ofSites),
     POPS_LIMITS,
-    `## Retired limits\n\nThese names stay in \`status --json\` and in the metrics, with 0 for all values: ${Object.keys(RETIRED_LIMITS).map(code).join(', ')}.`,
+    `## Retired limits\n\nThese names stay in \`status --json\` and in the metrics, and reject nothing: ${Object.keys(RETIRED_LIMITS).map(code).join(', ')}.\nThose that count connections or streams show their use, and the maximum of \`http.connections\` or \`process.files\`. The others show 0.`,
   );
 }
 

@@ -137,7 +137,7 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
   );
   if (setting.threads) {
     const { HttpThreads } = await import('../../node/http/threads/threads.ts');
-    const options = { threads: setting.threads, keepsHeads: false, copyBytes: 1 << 20, unsentBytes: 1 << 20 };
+    const options = { threads: setting.threads, keepsHeads: false, copyBytes: 1 << 20, formBytes: 1 << 19 };
     edge.listeners = (await HttpThreads.start(options, edge.core, index)) ?? edge.listeners;
   }
   const { port } = await listenOn(edge);

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import { connect as connectHttp2 } from 'node:http2';
 import { connect, type Socket } from 'node:net';
+import { buffer } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
 import type { Worker } from 'node:worker_threads';
 import type { Client } from 'undici';
@@ -16,7 +17,7 @@ import { type EdgeUnderTest, realClock, startEdge } from '../support/edge-under-
 import { listenOn } from '../support/listen.ts';
 import { connectToEachThread, get } from '../support/thread-clients.ts';
 
-const PER_CLIENT = 64;
+const CONNECTIONS = 64;
 const FRESH = { 'cache-control': 'max-age=3600' };
 const INSECURE = { rejectUnauthorized: false };
 
@@ -57,7 +58,7 @@ describe.skipIf(process.platform !== 'linux')('An edge with two threads', () => 
   beforeAll(async () => {
     process.on('worker', (worker) => workers.push(worker));
     origin = await startOrigin(() => undefined);
-    under = await startEdge({ origin: origin.url, threads: 2, options: { maxConnections: 8 * PER_CLIENT } });
+    under = await startEdge({ origin: origin.url, threads: 2, options: { maxConnections: CONNECTIONS } });
     ({ port: securePort } = await listenOn(under.edge, ONE));
   });
   beforeEach(async () => {
@@ -204,30 +205,28 @@ describe.skipIf(process.platform !== 'linux')('An edge with two threads', () => 
     await makePopular('/after');
   });
 
-  it('aborts the oldest responses that an HTTP/2 client does not read', async () => {
+  it('keeps the responses that an HTTP/2 client reads late', async () => {
     origin.handler = (_request, response) => void response.writeHead(200, FRESH).end(Buffer.alloc(200_000));
     const session = connectHttp2(`https://127.0.0.1:${securePort}`, INSECURE);
-    const request = (headers = {}) =>
-      session.request({ ':path': '/unread', ...headers }).on('error', () => undefined);
-    const rejections = vi.spyOn(under.metrics, 'count');
+    const request = (headers = {}) => session.request({ ':path': '/unread', ...headers });
     const hits = await total('hits');
     while ((await total('hits')) === hits) await once(request().resume(), 'close');
-    for (let stream = 0; stream < 12; stream += 1) request({ range: 'bytes=1-' });
-    await expect
-      .poll(() => rejections)
-      .toHaveBeenCalledWith('limit_rejected_total', { limit: 'thread.unsent' }, expect.anything());
+    const streams = Array.from({ length: 12 }, () => request({ range: 'bytes=1-' }));
+    await Promise.all(streams.map((stream) => once(stream, 'response')));
+    const bodies = await Promise.all(streams.map((stream) => buffer(stream)));
+    expect(bodies.map(({ length }) => length)).toEqual(Array(12).fill(199_999));
     session.destroy();
   });
 
-  it('limits the connections of a client in all threads together', async () => {
+  it('limits the connections of all threads together', async () => {
     const open = new Set<Socket>();
-    for (let count = 0; count < PER_CLIENT + 8; count += 1) {
+    for (let count = 0; count < CONNECTIONS + 8; count += 1) {
       const socket = connect({ port: under.port, host: '127.0.0.1', localAddress: '127.0.9.1' });
       open.add(socket.on('error', () => undefined).on('close', () => open.delete(socket)));
       socket.write('OPTIONS * HTTP/1.1\r\nHost: a\r\n\r\n');
       await once(socket, 'data');
     }
-    await expect.poll(() => open.size).toBe(PER_CLIENT);
+    await expect.poll(() => open.size).toBe(CONNECTIONS - clients.length);
     for (const socket of open) socket.destroy();
   });
 
@@ -261,7 +260,7 @@ describe.skipIf(process.platform !== 'linux')('An edge with two threads', () => 
 
   it('replaces a thread that dies, and loses only its connections', async () => {
     let fetched = nextOriginResponse();
-    const lost = get(clients[0], '/lost').catch(() => 'lost');
+    const lost = get(clients[0], '/lost', { authorization: 'Bearer a' }).catch(() => 'lost');
     const cancelled = once(await fetched, 'close');
     fetched = nextOriginResponse();
     const kept = get(clients[1], '/kept');

@@ -1,15 +1,20 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Client } from 'undici';
 import { expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { Browsers, inLanes } from '../bench/bystander/browsers.ts';
 import { HOST } from '../bench/typical/traffic.ts';
-import { scratch, startDaemon } from '../e2e/daemon.ts';
+import { http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { startOrigin } from '../integration/http/origin.ts';
 
-/** More than a standing queue has places. */
+/** Each is a network of its own. More than the gates of two threads and of the main thread take for a few. */
 const CLIENTS = 1_500;
+const PATIENCE_MS = 10_000;
 
 it.each(['1', '2'])(
-  'refuses only new fetches during a flood, and counts them (threads: %s)',
+  'refuses only new fetches that have waited too long in a flood, and counts them (threads: %s)',
   async (threads) => {
     const origin = await startOrigin(({ url }, response) => {
       response.writeHead(200, {
@@ -22,44 +27,72 @@ it.each(['1', '2'])(
       response.once('close', () => clearInterval(timer));
     });
     onTestFinished(() => origin.close());
-    const pop = await startDaemon(scratch(onTestFinished), [
-      '--origin',
-      origin.url,
-      '--http-threads',
-      threads,
-    ]);
+    const directory = scratch(onTestFinished);
+    const config = join(directory, 'presage.toml');
+    writeFileSync(
+      config,
+      `[[sites]]\nid = "a"\nhosts = ["*"]\norigin = "${origin.url}"\ncors.origins = ["*"]\n`,
+    );
+    const flags = ['--config', config, '--http-threads', threads, '--http-origin-timeout', '5m'];
+    const pop = await startDaemon(join(directory, 'data'), flags);
     onTestFinished(async () => void (await pop.stop('SIGKILL')));
     const url = pop.ready.http ?? '';
-    const crowd = new Browsers(url, { connections: CLIENTS, networks: 1_000, first: 16 });
+    const crowd = Array.from(
+      { length: CLIENTS },
+      (_, at) => new Client(url, { localAddress: `127.${16 + (at >> 8)}.${at & 255}.1` }),
+    );
     const visitor = new Browsers(url, { connections: 1, networks: 1, first: 9 });
-    onTestFinished(async () => void (await Promise.all([crowd.close(), visitor.close()])));
-    await crowd.connect('/popular');
+    onTestFinished(
+      async () => void (await Promise.all([visitor.close(), ...crowd.map((one) => one.destroy())])),
+    );
+    const get = async (client: Client, path: string) => {
+      const startedAt = performance.now();
+      const sent = { host: HOST, origin: 'https://player.example' };
+      const { statusCode, headers, body } = await client.request({ method: 'GET', path, headers: sent });
+      await body.dump();
+      const hasWaited = performance.now() - startedAt >= PATIENCE_MS - 100;
+      return { status: statusCode, hasWaited, cors: headers['access-control-allow-origin'] };
+    };
+    for (const client of crowd) await get(client, '/popular');
     const viewers = [await fetch(`${url}/viral`)];
 
-    const statuses: (number | undefined)[] = [];
+    const results: Awaited<ReturnType<typeof get>>[] = [];
+    const refusals = () => results.filter(({ status }) => status !== 200);
     let isFlooding = true;
     let serial = 0;
-    const flood = inLanes(
-      CLIENTS,
-      () => isFlooding,
-      async () => statuses.push(await crowd.get(`/new/${serial++}`)),
+    const flood = crowd.map((client) =>
+      inLanes(
+        1,
+        () => isFlooding,
+        async () => results.push(await get(client, `/new/${serial++}`)),
+      ),
     );
-    await expect.poll(() => statuses.includes(503), { timeout: 300_000 }).toBe(true);
+    await expect.poll(() => results.length).toBeGreaterThan(300);
     for (let visit = 0; visit < 20; visit += 1) expect(await visitor.get('/popular')).toBe(200);
     while (viewers.length < 30) viewers.push(await fetch(`${url}/viral`));
     expect(new Set(viewers.map(({ status }) => status))).toEqual(new Set([200]));
     await Promise.all(viewers.map(({ body }) => body?.cancel()));
+    expect((await http({ url: `${url}/checkout`, method: 'POST', body: 'order' })).status).toBe(200);
     expect(await pop.rpc('purge', { url: `http://${HOST}/popular`, wait: true })).toMatchObject({
       complete: true,
     });
+    // A fast machine would serve this crowd in time, so take its processor away.
+    while (refusals().length === 0) {
+      pop.process.kill('SIGSTOP');
+      await sleep(PATIENCE_MS);
+      pop.process.kill('SIGCONT');
+      const before = results.length;
+      await expect.poll(() => results.length).toBeGreaterThan(before + 300);
+    }
     isFlooding = false;
-    await flood;
+    await Promise.all(flood);
 
-    expect(new Set(statuses)).toEqual(new Set([200, 503]));
+    const refused = refusals();
+    expect(refused).toEqual(refused.map(() => ({ status: 503, hasWaited: true, cors: '*' })));
     expect(await visitor.get('/new/last')).toBe(200);
     const rejected = async () =>
       (await pop.rpc<Result<'status'>>('status')).limits.find(({ name }) => name === 'http.fetches')
         ?.rejected;
-    await expect.poll(rejected).toBe(statuses.filter((status) => status === 503).length);
+    await expect.poll(rejected).toBe(refused.length);
   },
 );

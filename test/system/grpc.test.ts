@@ -13,7 +13,7 @@ const directory = scratch(afterAll);
 const files = selfSigned(directory);
 const pair = { cert_chain: readFileSync(files.certificate), private_key: readFileSync(files.key) };
 const same = (bytes: Buffer) => bytes;
-const CALLS_MAX = 16;
+const CALLS = 16;
 
 type Chat = grpc.ServerDuplexStream<Buffer, Buffer>;
 
@@ -50,7 +50,7 @@ describe.each(['http', 'https'])('gRPC with a client and an origin on %s', (sche
       ...['--origin', `${scheme}://127.0.0.1:${port}`, '--http', `${scheme}://127.0.0.1:0`],
       ...['--http-threads', isSecure ? '2' : '1'],
       ...['--http-tls-certificate', files.certificate, '--http-tls-key', files.key],
-      ...['--http-connections', String(4 * CALLS_MAX), '--http-origin-connections', '2'],
+      ...['--http-origin-connections', '2'],
     ]);
     client = new grpc.Client(
       new URL(daemon.ready.http ?? '').host,
@@ -118,11 +118,11 @@ describe.each(['http', 'https'])('gRPC with a client and an origin on %s', (sche
     await expect.poll(metrics).toContain('presage_grpc_calls_total{status="5"} 1');
   });
 
-  it('passes bidirectional calls up to its own limit, beyond those of the origin', async () => {
+  it('passes bidirectional calls beyond the limit of origin connections, and counts them', async () => {
     await expect.poll(limit).toMatchObject({ used: 0 });
-    const open = await Promise.all(Array.from({ length: CALLS_MAX }, chat));
-    expect((await unary('/t/Echo')).code).toBe(grpc.status.UNAVAILABLE);
-    expect(await limit()).toMatchObject({ used: CALLS_MAX, rejected: 1 });
+    const open = await Promise.all(Array.from({ length: CALLS }, chat));
+    expect(await limit()).toMatchObject({ used: CALLS, rejected: 0 });
+    expect((await unary('/t/Echo')).code).toBe(grpc.status.OK);
     for (const { call } of open) call.end();
     for (const { status } of open) expect((await status).code).toBe(grpc.status.OK);
     await expect.poll(limit).toMatchObject({ used: 0 });

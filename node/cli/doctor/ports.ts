@@ -1,7 +1,8 @@
 import type { Config } from '../../config/config.ts';
+import { openFilesLimit } from '../../config/files-limit.ts';
 import { printEndpoint } from '../../config/units.ts';
 import { type Listener, tryPorts } from '../../daemon/ports.ts';
-import { fileShortage, openFilesLimit } from '../../platform/open-files.ts';
+import { fileShortage } from '../../platform/open-files.ts';
 import { type Finding, failure, ok, reasonOf, skipped, warning } from './finding.ts';
 
 /** Checks the configured ports. If the daemon runs, they must be in use; otherwise, they must be free. */

@@ -118,11 +118,11 @@ export class Admission {
     if (REFUSED_METHODS.has(request.method))
       throw new PresageError('HTTP_MALFORMED', 'method not allowed', { status: 405 });
     const resolved = this.#deps.resolver.resolve(request.host, request.target, request.secure);
+    request.resolved = resolved;
     if (this.#hasLooped(request))
       throw new PresageError('HTTP_MALFORMED', 'forwarding loop: CDN-Loop or Via already names this PoP', {
         status: 508,
       });
-    request.resolved = resolved;
     const signIn = signInOf({ request, resolved }, socket, client);
     if (signIn) request.hasAuthorization = true;
     const bypass = this.#whyBypassed(head, resolved) ?? (signIn && 'signed-in');

@@ -1,79 +1,110 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
+import { Gate, type Kind } from '../../platform/gate.ts';
+import { lacksFiles } from '../../platform/open-files.ts';
+import type { Signal } from '../messages/cancellation.ts';
+import { SAFE_METHODS } from '../messages/messages.ts';
 import { Turns } from './turns.ts';
 
 // A flood of misses must cost only misses. If the main thread began all of them, each turn of its event loop would take
 // seconds. Purges and votes would be late, peers would take the PoP for dead, and most clients would leave before their
 // response.
 //
-// So each turn begins only a few fetches, and the others wait here. A short burst, such as an installation of packages,
-// is served in order. A queue that stands for seconds shows more misses than the PoP can take. It then gets a limit, and
-// the surplus is refused before it costs anything.
-//
-// - The limit counts requests and no time, so a slow origin or a pause of the process causes no refusal.
-// - A network may have as many requests in flight as places are free, so the busiest ones are refused first.
-// - HTTP threads read the length of a standing queue from shared memory, and refuse without the main thread.
+// So each turn begins only a few fetches, and the others wait at a gate. HTTP threads read its length from shared memory, and
+// keep their requests at gates of their own while it is long. A request that waits in vain then costs the main thread nothing.
 
 /** Fetches that begin in one turn: about 30 ms of work, and at least 100 a second. */
 const TURN_FETCHES = { least: 16, perMs: 0.1, most: 64 };
-/** Time after which a queue that has never been empty is standing, real ms. */
-const BURST_MS = 2_000;
-/** Places in a standing queue: one to two seconds of work. */
-const PLACES = 1_024;
+/** Time between two fetches while only the reserve of open files is left, real ms. A burst would use that up. */
+const SPARING_MS = 10;
+/** Length of the queue from which the processor counts as busy: several turns of work. */
+export const QUEUED_MAX = 4 * TURN_FETCHES.most;
+/** Longest wait for the processor, real ms: of a read in a flood, and of anything else that may be refused. */
+const PATIENCE_MS = { flood: 10_000, usual: 30_000 };
+
+/**
+ * Returns how long a newcomer may wait at a gate for the processor, real ms. While only a few networks wait, a refusal would
+ * help nobody: they delay a further one by only a few turns, however long their own lines are.
+ */
+export function patienceOf(gate: Gate, kind: Kind): number {
+  if (kind === 'cached') return Number.POSITIVE_INFINITY;
+  return PATIENCE_MS[kind === 'read' && gate.networksOf(kind) >= QUEUED_MAX ? 'flood' : 'usual'];
+}
 
 /** Shared by all refusals, which saves a stack trace for each. */
-export const FLOODED = new PresageError(
-  'HTTP_OVERLOADED',
-  'more requests wait for a fetch than this PoP can take',
-);
+export const FLOODED = new PresageError('HTTP_OVERLOADED', 'the request has waited too long for its turn');
+
+export const kindOf = (method = ''): Kind => (SAFE_METHODS.has(method) ? 'read' : 'write');
 
 export type FetchQueueDeps = Pick<World, 'clock' | 'metrics'> & { readonly yieldTurn?: () => Promise<void> };
 
 export class FetchQueue {
-  /** The length of the queue while it is standing, and otherwise 0. */
-  standing: Int32Array = new Int32Array(1);
+  /** The length of the main thread's queue. */
+  length: Int32Array = new Int32Array(1);
+  readonly limit: Limit;
   readonly #clock: World['clock'];
   readonly #turns: Turns | undefined;
-  readonly #limit: Limit;
-  #waiting = 0;
-  #emptyAt = 0;
+  readonly #gate: Gate;
+  /** Start of the last fetch, monotonic ms. */
+  #begunAt = Number.NEGATIVE_INFINITY;
 
-  /** Without `yieldTurn`, as in an HTTP thread, nothing waits. */
-  constructor({ clock, metrics, yieldTurn }: FetchQueueDeps) {
+  /** `hasMemory` tells whether a further fetch fits while this many wait. Without `yieldTurn`, only that and open files make one wait. */
+  constructor({ clock, metrics, yieldTurn }: FetchQueueDeps, hasMemory: (waiting: number) => boolean) {
+    const turns = yieldTurn && new Turns(clock, yieldTurn, TURN_FETCHES);
     this.#clock = clock;
-    this.#turns = yieldTurn && new Turns(clock, yieldTurn, TURN_FETCHES);
-    this.#limit = declareLimit(metrics, 'http.fetches', {
-      max: PLACES,
-      used: () => Math.min(PLACES, Atomics.load(this.standing, 0)),
+    this.#turns = turns;
+    this.limit = declareLimit(metrics, 'http.fetches', { max: PATIENCE_MS.flood });
+    const hasFile = () => clock.monotonic() - this.#begunAt >= SPARING_MS || !lacksFiles(metrics);
+    this.#gate = new Gate(clock, {
+      isOpen: () => (turns?.hasCredit ?? true) && hasMemory(this.#gate.size) && hasFile(),
+      reopens: () => turns?.take(0),
     });
   }
 
-  /**
-   * Returns false and counts a refusal if there is no place for a network with `inFlight` requests. `relayed` requests are
-   * still on their way from an HTTP thread. Without them, that would fill each free place many times.
-   */
-  admit(inFlight: number, relayed = 0): boolean {
-    const queued = Atomics.load(this.standing, 0);
-    const standing = queued > 0 ? queued + relayed : 0;
-    // Requests that do not wait here, such as long downloads, count only as far as they could be the waiting ones.
-    const isFull = Math.min(inFlight, standing) >= PLACES - standing;
-    if (isFull) this.#limit.reject();
-    return !isFull;
+  get waiting(): number {
+    return Atomics.load(this.length, 0);
   }
 
-  /** Returns a promise if a fetch must wait for its turn. */
-  turn(): Promise<void> | undefined {
-    const turn = this.#turns?.take(1);
-    if (!turn) return undefined;
-    this.#count(1);
-    return turn.then(() => this.#count(-1));
+  /** Shows the wait of a request that has come at `since`, monotonic ms, as the use of the limit. */
+  recordWait(since: number): void {
+    this.limit.record(Math.min(this.limit.max, this.#clock.monotonic() - since));
   }
 
-  #count(change: number): void {
-    const now = this.#clock.monotonic();
-    if (this.#waiting === 0) this.#emptyAt = now;
-    this.#waiting += change;
-    Atomics.store(this.standing, 0, now - this.#emptyAt < BURST_MS ? 0 : this.#waiting);
+  /** Returns a promise if a fetch must wait for its turn. It rejects with `FLOODED`, or the reason of the signal. */
+  turn(network: string, kind: Kind, signal: Signal): Promise<void> | undefined {
+    signal.throwIfAborted();
+    if (this.#gate.isFree(network, kind)) return this.#begin();
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
+    const since = this.#clock.monotonic();
+    const end = (error?: unknown) => {
+      Atomics.store(this.length, 0, this.#gate.size);
+      signal.removeEventListener('abort', abandon);
+      if (error) reject(error);
+      else resolve();
+    };
+    const abandon = () => leave() && end(signal.reason);
+    const leave = this.#gate.wait({
+      network,
+      kind,
+      patienceMs: patienceOf(this.#gate, kind),
+      enter: () => {
+        void this.#begin();
+        this.recordWait(since);
+        end();
+      },
+      expire: () => {
+        this.limit.reject();
+        end(FLOODED);
+      },
+    });
+    signal.addEventListener('abort', abandon);
+    Atomics.store(this.length, 0, this.#gate.size);
+    return promise;
+  }
+
+  #begin(): Promise<void> | undefined {
+    this.#begunAt = this.#clock.monotonic();
+    return this.#turns?.take(1);
   }
 }

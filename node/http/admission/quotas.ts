@@ -5,11 +5,12 @@ import { highest } from '../../../protocol/core/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
+import { Gate, type Kind } from '../../platform/gate.ts';
 import type { Memory } from '../../platform/memory.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';
 import type { Client } from './client.ts';
-import { FetchQueue, type FetchQueueDeps } from './fetch-queue.ts';
+import { FetchQueue, type FetchQueueDeps, QUEUED_MAX } from './fetch-queue.ts';
 import { RuleRates, type SharedRates } from './rule-rates.ts';
 import { Turns } from './turns.ts';
 
@@ -17,27 +18,25 @@ import { Turns } from './turns.ts';
 // request takes memory, and perhaps a connection to the origin, so it needs a `Permit`. Each network has limits on its
 // requests in flight, its fetches per second, and its throughput from origins.
 //
-// A crawler requests thousands of cold URLs. Beyond its miss rate, its fetches are delayed, and one that would wait for
-// more than five seconds is rejected. Other networks have their own token buckets.
+// A crawler requests thousands of cold URLs, and so does a build farm. Beyond the quotas, its requests wait, and only one that
+// has waited for 30 s is refused. Other networks have their own lines and token buckets.
 //
-// - Rates delay before they reject, and rejections are delayed too. A rejected client could retry at once.
+// - A quota that the operator has lowered is meant to refuse, and does so early. Refusals are delayed, because a client could
+//   retry at once.
 // - The bytes of a fill are free once another network waits for it, so a throttled leader does not slow that network.
-// - When memory is short, the busiest networks are rejected first. That also applies to exempt ones.
+// - While memory is exhausted, each network has only a few requests in flight. That also applies to exempt ones.
 // - All HTTP threads count against the same quotas.
 
 /** Maximum number of networks whose rates are remembered. */
 const NETWORKS_MAX = 16_384;
-/** Maximum time that a miss waits for its network's rate, real ms. */
-const DELAY_MAX_MS = 5_000;
-/** Memory of a request in flight, bytes: the window of a streaming body at worst, and a cautious average. */
-const REQUEST_BYTES_MAX = 1024 * 1024;
-const REQUEST_BYTES_USUAL = 256 * 1024;
+/** Longest wait for a quota or for memory, and for a rate of misses that the operator has lowered, real ms. */
+const PATIENCE_MS = { usual: 30_000, lowered: 5_000 };
 /** Size up to which a response never pauses for memory or for its turn, bytes. */
 const SMALL_BYTES = 64 * 1024;
 /** Bytes of large downloads in one turn of the event loop. They keep 25 MB/s. */
 const TURN_BYTES = { least: 64 * 1024, perMs: 25_000, most: 4 * 1024 * 1024 };
-/** Requests in flight that are accepted however short memory is, including one each for many networks. */
-const GUARANTEED = { perNetwork: 4, total: 32, networks: 128 };
+/** Requests in flight that begin however short memory is. */
+const GUARANTEED = { perNetwork: 4, networks: 128 };
 /** Delay of a rejection, real ms, and the maximum number of delayed ones. */
 const REJECTION_MS = 500;
 const REJECTIONS_MAX = 2_048;
@@ -47,6 +46,11 @@ const STARTS = { burst: 8, perSecond: 1_000, perMiss: 5 };
 const STARTS_PER_FETCH = 2;
 /** Shared reason for aborts, which saves a stack trace per request. */
 export const ABANDONED = new PresageError('CANCELLED', 'no client waits for the response');
+
+const CROWDED = new PresageError('HTTP_LIMITED', 'too many requests of this network are in flight');
+const NO_MEMORY = new PresageError('HTTP_OVERLOADED', 'the request has waited too long for memory');
+
+export const DEFAULT_QUOTAS: QuotaOptions = { requests: 1_024, misses: 150, bandwidth: 100 * 1024 * 1024 };
 
 /** Limits of one client network. */
 export interface QuotaOptions {
@@ -72,7 +76,7 @@ export interface Requester {
 /** The permission to serve one request. */
 export interface Permit extends Required<Requester> {
   readonly signal: Signal;
-  /** Set if the request must wait briefly, so that other networks are served in the middle of a burst. */
+  /** Set if the request must wait. Also resolves if `signal` aborts. Rejects with `HTTP_LIMITED` or `HTTP_OVERLOADED`. */
   readonly turn: Promise<void> | undefined;
   /** Counts a fetch. Returns a promise if it must wait. Throws `HTTP_LIMITED` if that would take too long. */
   beforeFetch(): Promise<void> | undefined;
@@ -88,8 +92,8 @@ export type Bucket = Pick<TokenBucket, 'available' | 'used' | 'take' | 'spend' |
 export interface SharedQuotas {
   readonly requests: SharedCounts;
   readonly rates?: SharedRates;
-  /** See `FetchQueue.standing`. */
-  readonly standing?: Int32Array;
+  /** See `FetchQueue.length`. */
+  readonly queued?: Int32Array;
   bucketOf(name: string, rate: Rate, now: number): Bucket;
 }
 
@@ -112,6 +116,8 @@ export class Quotas {
   readonly #buckets = new BoundedMap<string, Readonly<Record<RateName | 'starts', Bucket>>>(NETWORKS_MAX);
   readonly #startsPerSecond: number;
   readonly #turns: Turns | undefined;
+  /** For the requests of clients with quotas, and for the others. */
+  readonly #gates: Readonly<Record<'limited' | 'exempt', Gate>>;
   #shared = OWN_QUOTAS;
   #total = 0;
   #rejections = 0;
@@ -126,7 +132,19 @@ export class Quotas {
     this.#deps = deps;
     this.rates = new RuleRates(clock);
     this.#turns = deps.yieldTurn && new Turns(clock, deps.yieldTurn, TURN_BYTES);
-    this.fetches = new FetchQueue(deps);
+    const isExhausted = () => deps.memory?.isExhausted === true;
+    // A burst is admitted before it takes its memory, so each of its fetches must find some again.
+    this.fetches = new FetchQueue(
+      deps,
+      (waiting) => !isExhausted() || this.#total - waiting <= GUARANTEED.networks * GUARANTEED.perNetwork,
+    );
+    const gate = (max: number) =>
+      new Gate(clock, {
+        isOpen: () => !isExhausted() || this.#inFlight.size < GUARANTEED.networks,
+        hasRoom: (network) =>
+          this.#inFlightOf(network) < Math.min(max, isExhausted() ? GUARANTEED.perNetwork : max),
+      });
+    this.#gates = { limited: gate(options.requests), exempt: gate(Number.POSITIVE_INFINITY) };
     this.#startsPerSecond = Math.max(STARTS.perSecond, STARTS.perMiss * options.misses);
     this.#limits = {
       requests: declareLimit(metrics, 'client.requests', {
@@ -142,24 +160,30 @@ export class Quotas {
   share(shared: SharedQuotas): void {
     this.#shared = shared;
     if (shared.rates) this.rates.share(shared.rates);
-    if (shared.standing) this.fetches.standing = shared.standing;
+    if (shared.queued) this.fetches.length = shared.queued;
   }
 
-  /** Starts a request. Throws `HTTP_LIMITED` or `HTTP_OVERLOADED`. */
-  admit({ prefixHash: network, isExempt }: Client): Permit {
-    const own = this.#inFlightOf(network);
-    if (!isExempt && own >= this.#limits.requests.max) {
-      this.#limits.requests.reject();
-      throw new PresageError('HTTP_LIMITED', 'too many requests of this network are in flight');
-    }
-    this.#checkMemory(own);
-    this.#count(network, 1);
-    let receivedBytes = 0;
+  /** Whether clients wait for the processor or for memory, so that background work should make way. */
+  get isStrained(): boolean {
+    return this.fetches.waiting >= QUEUED_MAX / 2 || this.#deps.memory?.isExhausted === true;
+  }
+
+  /** Starts a request, or lets it wait. Throws `HTTP_LIMITED`. */
+  admit(client: Client, kind: Kind = 'read'): Permit {
+    const { prefixHash: network, isExempt } = client;
     const signal = new Cancellation();
+    let isCounted = false;
+    let receivedBytes = 0;
+    const begin = () => {
+      isCounted = true;
+      this.#count(network, 1);
+      return isExempt ? undefined : this.#turnOf(network);
+    };
+    const gate = this.#gates[isExempt ? 'exempt' : 'limited'];
     return {
       network,
       hasQuotas: !isExempt,
-      turn: isExempt ? undefined : this.#turnOf(network),
+      turn: gate.isFree(network, kind) ? begin() : this.#wait(gate, client, kind, signal, begin),
       signal,
       beforeFetch: () => {
         if (isExempt) return undefined;
@@ -180,7 +204,7 @@ export class Quotas {
       },
       abandon: () => signal.abort(ABANDONED),
       release: () => {
-        this.#count(network, -1);
+        if (isCounted) this.#count(network, -1);
         signal.abort(ABANDONED);
       },
     };
@@ -191,18 +215,12 @@ export class Quotas {
     const { clock, memory } = this.#deps;
     const wanted = this.#inFlightOf(network) + 1;
     if (wanted > originConnections / 4) return false;
-    const needed = Math.max(wanted * REQUEST_BYTES_MAX, this.#total * REQUEST_BYTES_USUAL);
-    if (memory && 2 * needed >= memory.spareBytes) return false;
+    if (memory && memory.spareBytes <= 0) return false;
     if (isExempt) return true;
     const now = clock.monotonic();
     return (
       wanted <= this.#limits.requests.max / 2 && wanted <= this.#bucketsOf(network, now).misses.available(now)
     );
-  }
-
-  /** See `FetchQueue.admit`. */
-  admitFetch({ prefixHash: network }: Client, relayed?: number): boolean {
-    return this.fetches.admit(this.#inFlightOf(network), relayed);
   }
 
   /** Calls `send` for a failed request. Delays rejections, so that immediate retries cannot fill the event loop. */
@@ -217,23 +235,30 @@ export class Quotas {
     } else send();
   }
 
-  /** The less memory is left, the fewer requests a network may have. The busiest networks are rejected first. */
-  #checkMemory(own: number): void {
-    const { memory } = this.#deps;
-    if (!memory) return;
-    // Refusing a few requests would free almost nothing, so they may use the reserve until memory is exhausted.
-    const guaranteed = memory.isExhausted ? GUARANTEED.perNetwork : GUARANTEED.total;
-    const isShort =
-      (own >= guaranteed && own * REQUEST_BYTES_MAX >= memory.spareBytes) ||
-      (this.#total >= GUARANTEED.total &&
-        own > 0 &&
-        this.#total * REQUEST_BYTES_USUAL >= memory.spareBytes) ||
-      (this.#inFlight.size >= GUARANTEED.networks && memory.isExhausted);
-    if (!isShort) return;
-    memory.limit.reject();
-    throw new PresageError('HTTP_OVERLOADED');
+  #wait(
+    gate: Gate,
+    { prefixHash: network, isExempt }: Client,
+    kind: Kind,
+    signal: Signal,
+    begin: () => Promise<void> | undefined,
+  ): Promise<void> {
+    const { requests } = this.#limits;
+    const isAtQuota = !isExempt && this.#inFlightOf(network) >= requests.max;
+    (isAtQuota ? requests : this.#deps.memory?.limit)?.reject();
+    if (isAtQuota && requests.max < DEFAULT_QUOTAS.requests) throw CROWDED;
+    return new Promise((resolve, reject) => {
+      const leave = gate.wait({
+        network,
+        kind,
+        patienceMs: PATIENCE_MS.usual,
+        enter: () => resolve(begin()),
+        expire: () => reject(isAtQuota ? CROWDED : NO_MEMORY),
+      });
+      signal.addEventListener('abort', () => leave() && resolve());
+    });
   }
 
+  /** Spreads the burst of a network, so that others are served in the middle of it. */
   #turnOf(network: string): Promise<void> | undefined {
     const { clock } = this.#deps;
     const now = clock.monotonic();
@@ -262,7 +287,8 @@ export class Quotas {
     if (bucket.take(now, tokens)) return undefined;
     limit.reject();
     const delayMs = bucket.delayMs(now, tokens);
-    if (name === 'misses' && (signal.aborted || delayMs > DELAY_MAX_MS))
+    const patienceMs = PATIENCE_MS[limit.max < DEFAULT_QUOTAS.misses ? 'lowered' : 'usual'];
+    if (name === 'misses' && (signal.aborted || delayMs > patienceMs))
       throw new PresageError('HTTP_LIMITED', 'this network requests too much content that is not cached');
     bucket.spend(now, tokens);
     return new Promise((resolve) => {

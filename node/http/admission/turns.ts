@@ -25,6 +25,10 @@ export class Turns {
     this.#yieldTurn = yieldTurn;
   }
 
+  get hasCredit(): boolean {
+    return this.#credit > 0;
+  }
+
   /** Counts work. Returns a promise if it must wait for a later turn. */
   take(work: number): Promise<void> | undefined {
     if (this.#credit > 0) {

@@ -1,5 +1,7 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
-import { declareLimit, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
+import { declareLimit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
+import { openFilesLimit } from '../../config/files-limit.ts';
+import { lacksFiles } from '../../platform/open-files.ts';
 import type { Signal } from '../messages/cancellation.ts';
 
 export type StreamKind = 'tunnels' | 'events' | 'grpc' | 'uploads';
@@ -11,35 +13,34 @@ export interface ProxiedStream {
   close(): void;
 }
 
-/** Limits and counts the exchanges that bypass the cache, and may last for any time. */
+/** Counts the exchanges that bypass the cache, and may last for any time. Each keeps a connection to its origin. */
 export class ProxiedStreams {
   readonly #metrics: Metrics;
-  readonly #kinds: Readonly<Record<StreamKind, { readonly open: Set<ProxiedStream>; readonly limit: Limit }>>;
+  readonly #kinds: Readonly<Record<StreamKind, Set<ProxiedStream>>>;
 
-  constructor(maxConnections: number, metrics: Metrics) {
-    // Their connections are never idle, so each kind gets only a share.
-    const share = (kind: StreamKind, part: number) => {
+  constructor(metrics: Metrics) {
+    const max = openFilesLimit() ?? 0;
+    const counted = (kind: StreamKind) => {
       const open = new Set<ProxiedStream>();
-      const max = Math.ceil(maxConnections * part);
-      return { open, limit: declareLimit(metrics, `http.${kind}`, { max, used: () => open.size }) };
+      declareLimit(metrics, `http.${kind}`, { max, used: () => open.size });
+      return open;
     };
     this.#metrics = metrics;
     this.#kinds = {
-      tunnels: share('tunnels', 1 / 2),
-      events: share('events', 1 / 4),
-      grpc: share('grpc', 1 / 4),
-      uploads: share('uploads', 1 / 4),
+      tunnels: counted('tunnels'),
+      events: counted('events'),
+      grpc: counted('grpc'),
+      uploads: counted('uploads'),
     };
   }
 
   /** Registers a stream until it is closed, or until `signal` aborts. Throws `HTTP_OVERLOADED`. */
   open(kind: StreamKind, signal?: Signal): ProxiedStream {
-    const { open, limit } = this.#kinds[kind];
+    const open = this.#kinds[kind];
     signal?.throwIfAborted();
-    if (open.size >= limit.max) {
-      limit.reject();
-      throw new PresageError('HTTP_OVERLOADED', `the limit http.${kind} is reached`);
-    }
+    // Uploads are writes, which go last. They take turns at the origin, so they cannot use up the files.
+    if (kind !== 'uploads' && lacksFiles(this.#metrics))
+      throw new PresageError('HTTP_OVERLOADED', 'the limit of open files is reached');
     const stream: ProxiedStream = {
       count: (direction, bytes) => this.#metrics.count('http_stream_bytes_total', { kind, direction }, bytes),
       close: () => void open.delete(stream),

@@ -2,7 +2,12 @@ import type { Socket } from 'node:net';
 import type { FastRequest, Receive } from '../messages/fast-request.ts';
 import { HEADER_BYTES_MAX, type HttpResponse } from '../messages/messages.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
-import type { ServedConnection, SlowPath } from '../messages/served-connection.ts';
+import {
+  type Load,
+  REQUEST_BYTES,
+  type ServedConnection,
+  type SlowPath,
+} from '../messages/served-connection.ts';
 import { readIntoSharedBuffer } from '../messages/shared-buffer.ts';
 import { signInOn } from '../messages/sign-in.ts';
 import type { Timeouts } from '../messages/timeouts.ts';
@@ -74,6 +79,16 @@ export class FastConnection implements ResponseHost, ServedConnection {
     return this.socket.writableLength === 0 && (this.#successor?.idle ?? !this.#responding);
   }
 
+  get load(): Load {
+    const requests = (this.#current ? 1 : 0) + (this.#pipeline?.size ?? 0);
+    return (
+      this.#successor?.load ?? {
+        bytes: this.socket.writableLength + REQUEST_BYTES * requests,
+        hasWrite: false,
+      }
+    );
+  }
+
   retire(): void {
     this.persistence = CLOSE;
     this.#successor?.retire();
@@ -88,7 +103,7 @@ export class FastConnection implements ResponseHost, ServedConnection {
   }
 
   get #responding(): boolean {
-    return this.#current !== undefined || this.#pipeline?.isEmpty === false;
+    return this.#current !== undefined || Boolean(this.#pipeline?.size);
   }
 
   /** Whether the next request may be served. It must wait while the client is not reading its responses. */

@@ -1,6 +1,7 @@
 import { createServer, type IncomingMessage, type Server, ServerResponse, STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { Memory } from '../../platform/memory.ts';
 import { whoContinues } from '../messages/expectation.ts';
 import {
   HEADER_BYTES_MAX,
@@ -8,11 +9,18 @@ import {
   type HttpResponse,
   hasBody,
   problemDetails,
+  SAFE_METHODS,
 } from '../messages/messages.ts';
-import type { Refused, ServedConnection, SlowPath } from '../messages/served-connection.ts';
+import {
+  REQUEST_BYTES,
+  type Refused,
+  type ServedConnection,
+  type SlowPath,
+  WAITING_BYTES,
+} from '../messages/served-connection.ts';
 import { declareTimeouts, HEADERS_TIMEOUT_MS, type Timeouts } from '../messages/timeouts.ts';
 import type { Transit } from '../messages/transit.ts';
-import { closeWithConnection, startInTurn } from './pipelining.ts';
+import { startInTurn, waitingOn } from './pipelining.ts';
 import { pump } from './pump.ts';
 import { feed, restoreMethod } from './purge-methods.ts';
 import { withEscapedTarget } from './request-head.ts';
@@ -23,6 +31,7 @@ const CHECKING_INTERVAL_MS = 2_000;
 
 export interface NodeServerDeps {
   readonly metrics: Metrics;
+  readonly memory?: Memory | undefined;
   /** Handles a request over HTTP/1.1 or HTTP/2. */
   readonly handle: (message: HttpRequest, response: HttpResponse) => void;
   readonly refused: Refused;
@@ -50,6 +59,12 @@ export class NodeServer implements SlowPath {
     return {
       get idle() {
         return !responseOn(socket);
+      },
+      get load() {
+        const { method } = responseOn(socket)?.req ?? {};
+        const bytes =
+          socket.writableLength + (method ? REQUEST_BYTES : 0) + WAITING_BYTES * waitingOn(socket);
+        return { bytes, hasWrite: method !== undefined && !SAFE_METHODS.has(method) };
       },
       retire: () => this.#retired.add(socket),
     };
@@ -94,7 +109,7 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
   const server = createServer(options, (message, response) => {
     if (retired.has(message.socket)) response.shouldKeepAlive = false;
     restoreMethod(message, response);
-    closeWithConnection(response);
+    if (!response.socket) deps.memory?.took(WAITING_BYTES);
     startInTurn(response, () => deps.handle(message, response));
   });
   server.on('checkContinue', (message, response) => {

@@ -2,7 +2,7 @@ import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { FairQueue } from '../../platform/fair-queue.ts';
 import type { HttpResponse } from '../messages/messages.ts';
-import { signInOn } from '../messages/sign-in.ts';
+import { WAITING_BYTES } from '../messages/served-connection.ts';
 import { QueuedResponse } from './queued-response.ts';
 
 /** Maximum number of requests that are served before their turn, on one connection and in one thread. */
@@ -28,8 +28,8 @@ export class Pipeline {
     });
   }
 
-  get isEmpty(): boolean {
-    return this.#queue.length === 0;
+  get size(): number {
+    return this.#queue.length;
   }
 
   /** Returns `undefined` if the request must wait for its turn. Two for one target could block each other's body. */
@@ -51,31 +51,33 @@ export class Pipeline {
   }
 }
 
-const queues = new WeakMap<Socket, Set<ServerResponse>>();
+/** Number of requests that wait for their turn in Node's server, by connection. */
+const waiting = new WeakMap<Socket, number>();
+
+export const waitingOn = (socket: Socket): number => waiting.get(socket) ?? 0;
+
+/** Node stops reading a connection whose responses have buffered too much. It does not document how they report that. */
+type Buffering = ServerResponse & { _onPendingData(bytes: number): void };
 
 /**
- * Makes the response to a pipelined request emit `close` with its connection. Node 22 does so only for the response
- * whose turn it is, so the fetches of all others would continue.
+ * Calls `start` for a request in Node's server once the earlier responses of its connection are complete. Node itself would
+ * begin any number, and buffer all their bodies for a client that never reads.
  */
-export function closeWithConnection(response: ServerResponse): void {
-  if (response.socket) return;
-  const { socket } = response.req;
-  const queue = queues.get(socket) ?? new Set();
-  if (!queues.has(socket)) {
-    queues.set(socket, queue);
-    socket.once('close', () => {
-      for (const queued of queue) queued.destroy().emit('close');
-    });
-  }
-  queue.add(response);
-  response.once('socket', () => queue.delete(response));
-}
-
-/** Calls `start` for a request in Node's server. Those of a sign-in take turns, because they share an origin connection. */
 export function startInTurn(response: ServerResponse, start: () => void): void {
+  if (response.socket) {
+    start();
+    return;
+  }
   const { socket } = response.req;
-  const waits =
-    !response.socket && signInOn(socket) && (queues.get(socket)?.size ?? 0) <= AHEAD_MAX.connection;
-  if (waits) response.once('socket', () => process.nextTick(start));
-  else start();
+  const count = (change: number) => {
+    waiting.set(socket, waitingOn(socket) + change);
+    (response as Buffering)._onPendingData(change * WAITING_BYTES);
+  };
+  count(1);
+  response.once('socket', () =>
+    process.nextTick(() => {
+      count(-1);
+      if (!socket.destroyed) start();
+    }),
+  );
 }

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
-import type { ServedConnection } from '../messages/served-connection.ts';
+import type { Load, ServedConnection } from '../messages/served-connection.ts';
 import { readIntoSharedBuffer } from '../messages/shared-buffer.ts';
 import { Overhead, STREAMS_MAX } from './floods.ts';
 import {
@@ -91,6 +91,11 @@ export class Http2Connection implements ServedConnection, StreamHost {
 
   get idle(): boolean {
     return this.#streams.size === 0 && this.socket.writableLength === 0 && !this.#isFlushing;
+  }
+
+  get load(): Load {
+    const { bytes, hasWrite } = this.#streams.load;
+    return { bytes: bytes + this.socket.writableLength, hasWrite };
   }
 
   /** Announces the end, but accepts the requests that are on their way for one more round trip (RFC 9113 §6.8). */

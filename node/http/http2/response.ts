@@ -11,6 +11,13 @@ import type { Stream, StreamWriter } from './stream.ts';
 /** Unsent body bytes at which the writer should wait for `drain`. */
 const UNSENT_MAX = 32 * 1024;
 
+export interface ResponseOwner {
+  /** Sends RST_STREAM. */
+  reset(stream: Stream): void;
+  /** Sets `Stream.heldBytes`. */
+  hold(stream: Stream, bytes: number): void;
+}
+
 /** A response that is written piece by piece to an HTTP/2 stream. The pieces are queued without a copy. */
 export class Http2Response extends EventEmitter implements HttpResponse, StreamWriter {
   headersSent = false;
@@ -20,19 +27,18 @@ export class Http2Response extends EventEmitter implements HttpResponse, StreamW
   shouldKeepAlive = false;
   readonly #stream: Stream;
   readonly #sender: Sender;
-  readonly #reset: () => void;
+  readonly #owner: ResponseOwner;
   #omitsBody: boolean;
   /** The header block that ends the stream: the trailers, or the head of a response without a body. */
   #lastBlock: Buffer | undefined;
   #unsent = 0;
 
-  /** @param reset sends RST_STREAM */
-  constructor(stream: Stream, sender: Sender, isHead: boolean, reset: () => void) {
+  constructor(stream: Stream, sender: Sender, isHead: boolean, owner: ResponseOwner) {
     super();
     this.#stream = stream;
     this.#sender = sender;
     this.#omitsBody = isHead;
-    this.#reset = reset;
+    this.#owner = owner;
   }
 
   get connectionBytes(): number {
@@ -62,6 +68,7 @@ export class Http2Response extends EventEmitter implements HttpResponse, StreamW
     this.#omitsBody ||=
       bodiless(status) || (isGrpc(field('content-type')) && field('grpc-status') !== undefined);
     this.headersSent = true;
+    if (!this.destroyed) this.#owner.hold(this.#stream, 0);
     if (this.#omitsBody) this.#lastBlock = block;
     else this.#send(TYPE.headers, 0, block);
     return this;
@@ -103,7 +110,7 @@ export class Http2Response extends EventEmitter implements HttpResponse, StreamW
   /** Resets the stream after the bytes that can be sent now, so that the client detects a truncated body. */
   destroy(): void {
     this.#sender.flush();
-    if (!this.destroyed) this.#reset();
+    if (!this.destroyed) this.#owner.reset(this.#stream);
   }
 
   sent(bytes: number): void {
@@ -135,6 +142,7 @@ export class Http2Response extends EventEmitter implements HttpResponse, StreamW
 
   #send(type: number, flags: number, payload: Uint8Array): void {
     if (this.destroyed || this.writableFinished) return;
+    if (type === TYPE.data) this.#owner.hold(this.#stream, Math.max(0, this.#unsent) + payload.length);
     this.#sender.enqueue(this.#stream, frameOf(type, flags, this.#stream.id, payload));
     this.#sender.flushSoon();
   }

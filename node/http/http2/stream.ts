@@ -25,8 +25,9 @@ export class Stream {
   body: RequestBody | undefined;
   /** Absent if the response is a prepared one. */
   writer: StreamWriter | undefined;
-  /** Size of the body of a prepared response. */
-  hitBytes = 0;
+  isWrite = false;
+  /** Memory of the unsent parts of the response, or what is reserved for them until its head is there. */
+  heldBytes = 0;
   /** Unsent parts of the response. Header blocks and DATA may be larger than one frame. */
   readonly queue: QueuedFrame[] = [];
   /** Number of consecutive checks that found the response waiting for the client. */

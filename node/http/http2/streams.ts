@@ -2,11 +2,24 @@ import type { Socket } from 'node:net';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/extents.ts';
+import { totalLength } from '../../../protocol/core/total-length.ts';
 import { whoContinues } from '../messages/expectation.ts';
 import type { FastRequest, Receive } from '../messages/fast-request.ts';
-import { HEADER_BYTES_MAX, type HttpRequest, problemDetails, revealsProxy } from '../messages/messages.ts';
+import {
+  HEADER_BYTES_MAX,
+  type HttpRequest,
+  problemDetails,
+  revealsProxy,
+  SAFE_METHODS,
+} from '../messages/messages.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
-import type { Refused, SlowPath } from '../messages/served-connection.ts';
+import {
+  type Load,
+  REQUEST_BYTES,
+  type Refused,
+  type SlowPath,
+  WAITING_BYTES,
+} from '../messages/served-connection.ts';
 import type { Timeouts } from '../messages/timeouts.ts';
 import type { Buffers } from './buffers.ts';
 import { areRegular, readRequest, responseBlock } from './fields.ts';
@@ -29,19 +42,17 @@ import {
 import { HeaderDecoder } from './hpack.ts';
 import { LEAST_URGENT, type Priority, readChromiumUrgency, readPriority } from './priorities.ts';
 import { RequestBody } from './request-body.ts';
-import { Http2Response } from './response.ts';
+import { Http2Response, type ResponseOwner } from './response.ts';
 import type { Sender } from './sender.ts';
 import { Stream } from './stream.ts';
 
 /** Number of reset streams whose late frames are ignored. */
 const IGNORED_MAX = 256;
 /**
- * Size of unsent hits at which further requests wait once the thread's `Buffers` are used up, bytes. Their bodies stay in
- * memory even if the cache evicts them, and no quota counts them.
+ * What a connection may hold before its further requests wait, once the thread's `Buffers` are used up, bytes. Each step of
+ * urgency adds room for the largest hit, so that a style sheet does not wait for images. While memory is short, all is halved.
  */
-const UNSENT_HITS_MAX = 1024 * 1024;
-/** Each step of urgency adds room for the largest hit, so that a style sheet does not wait for images. */
-const UNSENT_HITS_STEP = PIECE_BYTES;
+const HELD = { bytes: 1024 * 1024, stepBytes: PIECE_BYTES };
 /** Number of checks for stalled responses within the idle timeout. */
 const STALL_CHECKS = 4;
 
@@ -86,24 +97,33 @@ export class Http2Streams {
   readonly #decoder = new HeaderDecoder();
   readonly #open = new Map<number, Stream>();
   readonly #ignored = new BoundedMap<number, true>(IGNORED_MAX);
-  /** Requests that wait because of `UNSENT_HITS_MAX`, oldest first. */
+  /** Requests that wait because of `HELD`, oldest first. */
   readonly #deferred = new Map<Stream, FastRequest>();
   #deferredCheck: NodeJS.Immediate | undefined;
   /** Priorities that have arrived before their requests. */
   #earlyPriorities: BoundedMap<number, Priority> | undefined;
   /** Whether a proxy sends the requests of many people. One of them could then delay the others by claiming urgency. */
   #isShared: boolean | undefined;
-  #unsentHitBytes = 0;
+  #heldBytes = 0;
   /** Number of consecutive checks before which no stream has sent anything. */
   #stalls = 0;
   #lastSeen = 0;
   #initialWindow = DEFAULT_WINDOW;
-  #network: string | undefined;
+  readonly #network: string | undefined;
+  /** Whether the client is a trusted proxy. It cannot open more connections for the requests that wait for the origin. */
+  readonly #isFront: boolean;
+  readonly #owner: ResponseOwner = {
+    reset: ({ id }) => this.#reset(id, ERROR.internal),
+    hold: (stream, bytes) => this.#hold(stream, bytes),
+  };
   #cancelCheck: (() => void) | undefined;
 
   constructor(host: StreamHost, deps: Http2Deps) {
     this.#host = host;
     this.#deps = deps;
+    const address = host.socket.remoteAddress ?? '';
+    this.#network = deps.networkOf(address);
+    this.#isFront = deps.isFront(address);
   }
 
   get size(): number {
@@ -115,6 +135,16 @@ export class Http2Streams {
     return [...this.#open.values()].some(
       ({ writer, body }) => writer?.headersSent === false && body?.isComplete !== false,
     );
+  }
+
+  get load(): Load {
+    let bytes = 0;
+    let hasWrite = false;
+    for (const { heldBytes, writer, body, isWrite } of this.#open.values()) {
+      bytes += Math.max(heldBytes, writer || body ? REQUEST_BYTES : WAITING_BYTES);
+      hasWrite ||= isWrite;
+    }
+    return { bytes, hasWrite };
   }
 
   /** Handles a complete header block, which starts a stream or contains trailers. */
@@ -143,6 +173,7 @@ export class Http2Streams {
     else {
       if (content.length === 0 && !isLast) this.#host.overhead.waste();
       body.window -= payload.length;
+      this.#deps.buffers.memory?.took(payload.length);
       if (!body.add(content, isLast)) this.#reject(id, ERROR.protocol);
     }
   }
@@ -196,6 +227,8 @@ export class Http2Streams {
     this.#stalls = 0;
     this.#host.overhead.earn(length);
     if (type === TYPE.data) stream.writer?.sent(length);
+    // A piece stays in memory until its last byte is sent, so a client gains nothing by reading all but that.
+    if (type === TYPE.data && stream.queue.length === 0) this.#hold(stream, 0);
     if (!(flags & FLAG.endStream)) return;
     // The rest of the request is no longer needed (RFC 9113 §8.1).
     if (stream.body?.isComplete === false) this.#reset(stream.id, ERROR.none);
@@ -211,6 +244,8 @@ export class Http2Streams {
       this.#stalls += 1;
       for (const stream of this.#open.values()) {
         stream.stalls = stream.queue.length > 0 ? stream.stalls + 1 : 0;
+        // End the reservation of a long poll, which would otherwise block the later requests for as long as it lasts.
+        if (stream.writer?.headersSent === false) this.#hold(stream, 0);
         // On a very slow link, a response must get a turn before its client or its origin gives up.
         stream.isOverdue ||= stream.stalls > 1 || this.#deferred.has(stream);
         const awaitsTurn = stream.sendWindow > 0 && this.#stalls <= STALL_CHECKS;
@@ -262,7 +297,8 @@ export class Http2Streams {
     const { method, url, length } = head;
     const request: FastRequest = { method, url, rawHeaders, httpVersionMajor: 2 };
     const stream = this.#accept(id, flags, length);
-    this.#isShared ??= this.#deps.isFront(this.#host.socket.remoteAddress ?? '') || revealsProxy(request);
+    stream.isWrite = !SAFE_METHODS.has(method);
+    this.#isShared ??= this.#isFront || revealsProxy(request);
     const priority = this.#earlyPriorities?.get(id) ?? head.priority;
     if (priority) this.#prioritize(stream, priority);
     this.#serve(stream, request);
@@ -288,23 +324,37 @@ export class Http2Streams {
   }
 
   #serve(stream: Stream, request: FastRequest): void {
-    if (stream.body || request.method !== 'GET') this.#pass(stream, request);
-    else if (this.#deferred.size === 0 && this.#hasRoomFor(stream)) this.#lookUp(stream, request);
+    if (this.#deferred.size === 0 && this.#hasRoomFor(stream)) this.#begin(stream, request);
     else {
       this.#deferred.set(stream, request);
       this.#serveDeferredSoon();
+      this.#deps.buffers.memory?.took(WAITING_BYTES + totalLength(request.rawHeaders));
     }
   }
 
-  #hasRoomFor({ priority, isOverdue }: Stream): boolean {
+  /** Whether the response to a further request would have somewhere to go. */
+  #hasRoomFor({ priority, isOverdue, isWrite }: Stream): boolean {
+    const { buffers } = this.#deps;
     // A client may read no body until it has all heads.
-    if (this.#deps.buffers.freeBytes > 0) return true;
-    const steps = this.#host.sender.followsPriorities ? LEAST_URGENT - (isOverdue ? 0 : priority.urgency) : 0;
-    return this.#unsentHitBytes < UNSENT_HITS_MAX + steps * UNSENT_HITS_STEP;
+    if (this.#heldBytes === 0 || buffers.freeBytes > 0) return true;
+    if (buffers.isHoggedBy(this.#network)) return false;
+    const urgency = this.#host.sender.followsPriorities ? (isOverdue ? 0 : priority.urgency) : LEAST_URGENT;
+    const steps = LEAST_URGENT - (isWrite ? 0 : urgency);
+    return this.#heldBytes < (HELD.bytes + steps * HELD.stepBytes) / (buffers.isMemoryShort ? 2 : 1);
   }
 
-  #lookUp(stream: Stream, request: FastRequest): void {
-    const received = this.#deps.receive(request, this.#host.socket);
+  #hold(stream: Stream, bytes: number): void {
+    const change = bytes - stream.heldBytes;
+    if (change === 0) return;
+    stream.heldBytes = bytes;
+    this.#heldBytes += change;
+    this.#deps.buffers.add(change, this.#network);
+    if (change < 0) this.#serveDeferredSoon();
+  }
+
+  #begin(stream: Stream, request: FastRequest): void {
+    const mayHit = !stream.body && request.method === 'GET';
+    const received = mayHit ? this.#deps.receive(request, this.#host.socket) : undefined;
     if (received instanceof PreparedResponse) this.#respond(stream, received);
     else this.#pass(stream, request, received);
   }
@@ -320,7 +370,7 @@ export class Http2Streams {
       for (const [stream, request] of this.#deferred) {
         if (!this.#hasRoomFor(stream)) continue;
         this.#deferred.delete(stream);
-        this.#lookUp(stream, request);
+        this.#begin(stream, request);
       }
       this.#host.sender.flush();
     } catch (error) {
@@ -332,26 +382,24 @@ export class Http2Streams {
     const { body } = prepared;
     const headerBlock = prepared.headerBlock(responseBlock);
     const { sender } = this.#host;
-    stream.hitBytes = body?.length ?? 0;
-    this.#unsentHitBytes += stream.hitBytes;
-    this.#deps.buffers.add(stream.hitBytes);
+    this.#hold(stream, body?.length ?? 0);
     sender.enqueue(stream, frameOf(TYPE.headers, body?.length ? 0 : FLAG.endStream, stream.id, headerBlock));
     if (body?.length) sender.enqueue(stream, frameOf(TYPE.data, FLAG.endStream, stream.id, body));
   }
 
   /** Passes a request on after the input of this turn, or later. If it is reset before, it costs almost nothing. */
   #pass(stream: Stream, request: FastRequest, received?: object): void {
-    const { clock, slowPath, networkOf, resets } = this.#deps;
+    const { clock, slowPath, resets } = this.#deps;
     const { socket, sender } = this.#host;
-    const reset = () => this.#reset(stream.id, ERROR.internal);
-    const response = new Http2Response(stream, sender, request.method === 'HEAD', reset);
+    const response = new Http2Response(stream, sender, request.method === 'HEAD', this.#owner);
     stream.writer = response;
+    // Reserve room for the response. Otherwise, all 128 requests would begin before the first has any bytes.
+    if (!this.#isFront) this.#hold(stream, REQUEST_BYTES);
     const start = () => {
       if (response.destroyed || socket.destroyed) return;
       if (stream.body && whoContinues(request) === 'pop') response.writeContinue();
       slowPath.handle(messageOf(request, socket, stream.body, received), response);
     };
-    this.#network ??= networkOf(socket.remoteAddress ?? '');
     const delayMs = this.#network === undefined ? 0 : resets.delayMs(this.#network);
     if (delayMs > 0) clock.after(delayMs, start);
     else setImmediate(start);
@@ -394,8 +442,7 @@ export class Http2Streams {
   #release(stream: Stream): void {
     this.#open.delete(stream.id);
     this.#deferred.delete(stream);
-    this.#unsentHitBytes -= stream.hitBytes;
-    this.#deps.buffers.add(-stream.hitBytes);
+    this.#hold(stream, 0);
     this.#host.sender.discard(stream);
     stream.body?.destroy();
     stream.writer?.closed();

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, type ListenOptions, type Server, type Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { isIpv6Only, type KeptSocket, type ListenerSpec } from '../../config/listeners.ts';
-import { descriptorOf, KEPT_BACKLOG } from '../../platform/socket-calls.ts';
+import { descriptorOf, LISTEN_BACKLOG } from '../../platform/socket-calls.ts';
 import { limitUnsentBytes } from '../../platform/tcp-options.ts';
 import { clearSocket } from '../../platform/unix-socket.ts';
 import { setRemoteAddress } from './proxy-protocol.ts';
@@ -102,8 +102,8 @@ async function exchange(removed: readonly Acceptor[], added: readonly Acceptor[]
 async function listen({ server, options }: Acceptor): Promise<void> {
   const { kept, ...address } = options;
   if (!kept && options.path !== undefined) await clearSocket(options.path, 'CONFIG_INVALID');
-  if (kept) server.listen({ fd: await descriptorOf(kept) }, KEPT_BACKLOG);
-  else server.listen(address);
+  if (kept) server.listen({ fd: await descriptorOf(kept) }, LISTEN_BACKLOG);
+  else server.listen({ ...address, backlog: LISTEN_BACKLOG });
   await once(server, 'listening');
   if (options.path === undefined) await limitUnsentBytes(server);
 }

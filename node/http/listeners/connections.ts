@@ -1,84 +1,158 @@
 import type { Socket } from 'node:net';
-import { declareLimit, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
+import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { prefixOf } from '../../platform/address.ts';
-import type { Memory } from '../../platform/memory.ts';
+import { Gate } from '../../platform/gate.ts';
+import type { Lack, Memory } from '../../platform/memory.ts';
+import { lacksFiles } from '../../platform/open-files.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
+import type { ServedConnection } from '../messages/served-connection.ts';
+import { toShed } from './shedding.ts';
 
-/** One client gets at most an eighth of all connections. */
-const CLIENT_SHARE = 1 / 8;
-/** Connections that are accepted however short memory is. */
+/** Connections that are served however short memory is. Until it is exhausted, each network may have as many. */
 const GUARANTEED = 256;
 /** A busy connection is closed only for a client that will have less than half as many. */
 const BUSY_FACTOR = 2;
+/** Memory of a connection with TLS, without its requests, bytes. It only ranks networks, and paces measurements. */
+const CONNECTION_BYTES = 48 * 1024;
+/** Share of the memory that one network keeps when it is exhausted. */
+const NETWORK_SHARE = 1 / 8;
+/** Longest wait of a new connection for memory, real ms. */
+const PATIENCE_MS = 30_000;
+/** Time without traffic after which an idle connection makes room, real ms. Until then, a request may be on its way. */
+const QUIET_MS = 2_000;
 
-export interface ConnectionsDeps {
-  readonly metrics: Metrics;
-  readonly memory?: Pick<Memory, 'spareBytes' | 'limit'> | undefined;
+export interface ConnectionsDeps extends Pick<World, 'clock' | 'metrics'> {
+  readonly memory?: Memory | undefined;
+  /** The part of `memory.total` that belongs to this thread, bytes. */
+  readonly memoryBytes?: number | undefined;
   readonly shared?: SharedCounts;
-  /** Whether an address is a trusted front, which may use all connections. */
+  /** Whether an address is a trusted front, which stands for many clients. */
   readonly isFront: (address: string) => boolean;
 }
 
 export interface Connection {
   readonly socket: Socket;
   readonly client: string;
-  readonly idle: () => boolean;
+  /** Absent until the end of the TLS handshake. */
+  readonly served: () => ServedConnection | undefined;
+}
+
+interface Counted extends Connection {
+  /** Set while the connection waits for memory. */
+  leave?: (() => boolean) | undefined;
+  /** Its traffic when memory was short, and since when that has not changed, monotonic ms. */
+  seen?: { readonly bytes: number; readonly since: number };
 }
 
 /** Connections of one client, oldest first. */
-type Connected = Set<Connection>;
+type Connected = Set<Counted>;
+
+export const isIdle = ({ served }: Connection): boolean => served()?.idle ?? true;
 
 /**
- * Open connections of all listeners, limited in total and per client (a /24 or /48 network). At a limit, a new
- * connection replaces an idle one of the same client, or else of the client with the most connections.
+ * Open connections of all listeners, by client (a /24 or /48 network). Without memory, a new connection waits. At
+ * `http.connections`, or without a file, it replaces one of the client with the most connections.
  */
 export class Connections {
   readonly #deps: ConnectionsDeps;
   readonly #shared: SharedCounts;
   readonly #total: Limit;
-  readonly #perClient: Limit;
   readonly #clients = new Map<string, Connected>();
+  readonly #gate: Gate;
   #size = 0;
+  /** The number of served connections for which there was memory. One that closes leaves its memory to a new one. */
+  #fitting = GUARANTEED;
 
   constructor(max: number, deps: ConnectionsDeps) {
+    const { clock, metrics, memory } = deps;
     this.#deps = deps;
     this.#shared = deps.shared ?? UNSHARED;
-    this.#total = declareLimit(deps.metrics, 'http.connections', { max, used: () => this.#size });
-    this.#perClient = declareLimit(deps.metrics, 'client.connections', {
-      max: Math.ceil(max * CLIENT_SHARE),
-      used: () => this.#mostOfOneClient(),
+    this.#total = declareLimit(metrics, 'http.connections', { max, used: () => this.#size });
+    declareLimit(metrics, 'client.connections', { max, used: () => this.#mostOfOneClient() });
+    const fits = () => !memory || memory.spareBytes > 0 || this.#servedCount < this.#fitting;
+    this.#gate = new Gate(clock, {
+      isOpen: () => fits() || !memory?.isExhausted,
+      hasRoom: (client) => fits() || this.#servedOf(client) < GUARANTEED || deps.isFront(client),
     });
+    memory?.onShort((lack) => this.#shed(memory, lack));
   }
 
-  /** Registers a connection. At a limit with no connection to replace, closes the socket and returns false. */
-  add(socket: Socket, idle: () => boolean): boolean {
+  /** Registers a connection, and calls `serve` when there is memory for it. Otherwise, closes the socket. */
+  add(socket: Socket, served: Connection['served'], serve: () => void): void {
     const address = socket.remoteAddress ?? '';
     const isFront = this.#deps.isFront(address);
     const client = isFront ? address : prefixOf(address);
     const own: Connected = this.#clients.get(client) ?? new Set();
-    const size = isFront ? 0 : own.size + this.#shared.elsewhere(client);
-    const reached = this.#reachedLimit(size);
-    if (reached) {
-      reached.reject();
-      if (!(reached === this.#perClient ? this.#closeIdle([own]) : this.#displace(own, size))) {
-        socket.destroy();
-        return false;
-      }
+    if (this.#isFull() && !this.#displace(own, isFront ? 0 : own.size + this.#shared.elsewhere(client))) {
+      socket.destroy();
+      return;
     }
-    const connection = { socket, client, idle };
-    own.add(connection);
-    this.#clients.set(client, own);
+    const isFree = this.#gate.isFree(client, 'read');
+    const connection: Counted = { socket, client, served };
+    this.#clients.set(client, own.add(connection));
     this.#size++;
     this.#shared.add(client, 1);
-    socket.once('close', () => {
-      this.#remove(own, connection);
-      if (own.size === 0 && this.#clients.get(client) === own) this.#clients.delete(client);
-    });
-    return true;
+    socket.once('close', () => this.#remove(connection));
+    if (isFree) this.#begin(serve);
+    else this.#wait(connection, serve);
   }
 
   all(): Connection[] {
     return [...this.#clients.values()].flatMap((own) => [...own]);
+  }
+
+  get #servedCount(): number {
+    return this.#size - this.#gate.size;
+  }
+
+  #servedOf(client: string): number {
+    return (this.#clients.get(client)?.size ?? 0) - this.#gate.waitingOf(client, 'read');
+  }
+
+  #begin(serve: () => void): void {
+    const { memory } = this.#deps;
+    if (memory && memory.spareBytes > 0) this.#fitting = Math.max(GUARANTEED, this.#servedCount);
+    serve();
+    memory?.took(CONNECTION_BYTES);
+  }
+
+  #wait(connection: Counted, serve: () => void): void {
+    const { memory } = this.#deps;
+    const enter = () => {
+      connection.leave = undefined;
+      if (!connection.socket.destroyed) this.#begin(serve);
+    };
+    memory?.limit.reject();
+    // A client that gives up resets its connection, and no later stage listens for that yet.
+    connection.socket.on('error', () => undefined);
+    connection.leave = this.#gate.wait({
+      network: connection.client,
+      kind: 'read',
+      patienceMs: PATIENCE_MS,
+      enter,
+      expire: () => (memory?.isExhausted ? this.#close(connection) : enter()),
+    });
+  }
+
+  /** Frees memory: first that of idle connections, if others need it, and then that which `toShed` chooses. */
+  #shed(memory: Memory, lack: Lack): void {
+    if (!memory.isExhausted && this.#gate.size === 0) return;
+    const now = this.#deps.clock.monotonic();
+    for (const connection of this.all())
+      if (this.#servedCount > GUARANTEED && hasBeenQuiet(connection, now)) this.#close(connection);
+    if (!memory.isExhausted) return;
+    const networks = [...this.#clients.values()].map((own) =>
+      [...own].flatMap((connection) => {
+        const { bytes = 0, hasWrite = false } = connection.served()?.load ?? {};
+        return connection.leave ? [] : { connection, bytes: CONNECTION_BYTES + bytes, hasWrite };
+      }),
+    );
+    const shed = toShed(networks, lack, NETWORK_SHARE * (this.#deps.memoryBytes ?? memory.limit.max));
+    if (shed.length === 0) return;
+    for (const { connection } of shed) this.#close(connection);
+    memory.limit.reject(shed.length);
+    this.#fitting = Math.max(GUARANTEED, Math.min(this.#fitting, this.#servedCount));
   }
 
   #mostOfOneClient(): number {
@@ -87,12 +161,11 @@ export class Connections {
     return most + this.#shared.elsewhere(largest);
   }
 
-  #reachedLimit(ofClient: number): Limit | undefined {
-    const { memory } = this.#deps;
-    if (ofClient >= this.#perClient.max) return this.#perClient;
-    const size = this.#size + this.#shared.elsewhere();
-    if (size >= this.#total.max) return this.#total;
-    return memory && memory.spareBytes <= 0 && size >= GUARANTEED ? memory.limit : undefined;
+  /** Counts the limit that a new connection has reached, if any. */
+  #isFull(): boolean {
+    if (this.#size + this.#shared.elsewhere() < this.#total.max) return lacksFiles(this.#deps.metrics);
+    this.#total.reject();
+    return true;
   }
 
   /** Closes a connection for a client that has `size` in all threads. Other clients lose one only if they have more. */
@@ -106,29 +179,43 @@ export class Connections {
     const newest = [...largest].at(-1);
     if (!newest || this.#deps.isFront(newest.socket.remoteAddress ?? '')) return false;
     if (largest.size + this.#shared.elsewhere(newest.client) <= BUSY_FACTOR * (size + 1)) return false;
-    this.#remove(largest, newest);
-    newest.socket.destroy();
+    this.#close(newest);
     return true;
   }
 
   /** Closes the oldest idle connection of the client that has the most connections, if any is idle. */
   #closeIdle(clients: Iterable<Connected>): boolean {
     let largest: Connected | undefined;
-    let oldest: Connection | undefined;
+    let oldest: Counted | undefined;
     for (const own of clients) {
       if (largest && own.size <= largest.size) continue;
-      const found = [...own].find(({ idle }) => idle());
+      const found = [...own].find(isIdle);
       if (found) [largest, oldest] = [own, found];
     }
-    if (!largest || !oldest) return false;
-    this.#remove(largest, oldest);
-    oldest.socket.destroy();
-    return true;
+    if (oldest) this.#close(oldest);
+    return oldest !== undefined;
   }
 
-  #remove(own: Connected, connection: Connection): void {
-    if (!own.delete(connection)) return;
-    this.#size--;
-    this.#shared.add(connection.client, -1);
+  #close(connection: Counted): void {
+    this.#remove(connection);
+    connection.socket.destroy();
   }
+
+  #remove(connection: Counted): void {
+    const { client } = connection;
+    const own = this.#clients.get(client);
+    if (!own?.delete(connection)) return;
+    if (own.size === 0) this.#clients.delete(client);
+    connection.leave?.();
+    this.#size--;
+    this.#shared.add(client, -1);
+  }
+}
+
+/** Whether a connection has been idle for `QUIET_MS`, as far as the calls of this function have seen. */
+function hasBeenQuiet(connection: Counted, now: number): boolean {
+  if (!connection.served()?.idle) return false;
+  const bytes = connection.socket.bytesRead + connection.socket.bytesWritten;
+  if (connection.seen?.bytes !== bytes) connection.seen = { bytes, since: now };
+  return now - connection.seen.since >= QUIET_MS;
 }

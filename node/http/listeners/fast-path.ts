@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { isLocalhost, prefixOf, senderAddress } from '../../platform/address.ts';
+import type { Memory } from '../../platform/memory.ts';
 import { FastConnection, type FastConnectionDeps } from '../http1/fast-connection.ts';
 import { Pipeline, pipelinePlaces } from '../http1/pipelining.ts';
 import { Buffers } from '../http2/buffers.ts';
@@ -18,6 +19,7 @@ export interface FastPathDeps extends Pick<World, 'clock' | 'metrics'> {
   readonly slowPath: SlowPath;
   readonly isFront: (address: string) => boolean;
   readonly refused: Refused;
+  readonly memory?: Memory | undefined;
   /** The part of `memory.total` that belongs to this thread, bytes. */
   readonly memoryBytes?: number | undefined;
 }
@@ -30,7 +32,7 @@ export class FastPath {
   /** @param clientTimeoutMs idle timeout of connections, real ms */
   constructor(
     clientTimeoutMs: number,
-    { receive, slowPath, clock, metrics, isFront, refused, memoryBytes = 2 ** 29 }: FastPathDeps,
+    { receive, slowPath, clock, metrics, isFront, refused, memory, memoryBytes = 2 ** 29 }: FastPathDeps,
   ) {
     const timeouts = declareTimeouts(metrics, clientTimeoutMs);
     const limits = declareHttp2Limits(metrics, Math.ceil(BUFFERS_SHARE * memoryBytes));
@@ -52,7 +54,7 @@ export class FastPath {
       clock,
       refused,
       receive,
-      buffers: new Buffers(limits.buffers),
+      buffers: new Buffers(limits.buffers, memory),
       resets: new NetworkResets(clock, limits.resets),
       networkOf,
       isFront,

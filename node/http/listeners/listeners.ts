@@ -127,9 +127,8 @@ export class Listeners {
   }
 
   #admit(socket: Socket, secure: boolean): void {
-    if (!this.#connections.add(socket, () => this.#served.get(socket)?.idle ?? true)) return;
-    if (secure) this.#handshake(socket);
-    else this.#serve(socket, socket);
+    const serve = () => (secure ? this.#handshake(socket) : this.#serve(socket, socket));
+    this.#connections.add(socket, () => this.#served.get(socket), serve);
   }
 
   #serve(socket: Socket, accepted: Socket): void {

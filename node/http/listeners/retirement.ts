@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import type { Connection, Connections } from './connections.ts';
+import { type Connection, type Connections, isIdle } from './connections.ts';
 
 /** Time for which an idle connection stays open at shutdown, real ms. A request may already be on its way. */
 const LINGER_MS = 250;
@@ -51,6 +51,7 @@ export class Retirement {
 }
 
 /** The end of a complete response may still wait in the socket's buffer. */
-const isQuiet = ({ socket, idle }: Connection): boolean => idle() && socket.writableLength === 0;
+const isQuiet = (connection: Connection): boolean =>
+  isIdle(connection) && connection.socket.writableLength === 0;
 
 const closed = ({ socket }: Connection) => new Promise((resolve) => socket.once('close', resolve));

@@ -1,7 +1,20 @@
 import type { Socket } from 'node:net';
 import type { HttpRequest, HttpResponse } from './messages.ts';
 
+/** Assumed memory of a request that has begun, besides what it has written, bytes. No request is refused on this guess. */
+export const REQUEST_BYTES = 64 * 1024;
+/** The same for one that waits on its connection. */
+export const WAITING_BYTES = 2 * 1024;
+
+/** What the requests of a connection hold. */
+export interface Load {
+  readonly bytes: number;
+  /** Whether one of them may change something at the origin. */
+  readonly hasWrite: boolean;
+}
+
 export interface ServedConnection {
+  readonly load: Load;
   /** Whether no response is in progress. */
   readonly idle: boolean;
   /** Asks the client to reconnect: by GOAWAY, or by `Connection: close` in its next response. */

@@ -59,9 +59,12 @@ export const retryAfterMsOf = ({ headers, receivedAt }: OriginHead): number =>
 export class BackgroundQueues {
   readonly #clock: Clock;
   readonly #limit: Limit;
+  readonly #isStrained: () => boolean;
   readonly #queues = new BoundedMap<string, OriginQueue>(ORIGINS_MAX);
 
-  constructor({ clock, metrics }: Pick<World, 'clock' | 'metrics'>) {
+  /** @param isStrained whether clients wait for this PoP. Each origin then gets one background request at a time. */
+  constructor({ clock, metrics }: Pick<World, 'clock' | 'metrics'>, isStrained = (): boolean => false) {
+    this.#isStrained = isStrained;
     this.#clock = clock;
     this.#limit = declareLimit(metrics, 'origin.background', { max: BACKGROUND_MAX });
   }
@@ -72,7 +75,7 @@ export class BackgroundQueues {
 
   ofServers(origins: readonly string[]): OriginQueue {
     const name = origins.map((url) => url.split('/', 3).join('/')).join(' ');
-    const queue = this.#queues.get(name) ?? new OriginQueue(this.#clock, this.#limit);
+    const queue = this.#queues.get(name) ?? new OriginQueue(this.#clock, this.#limit, this.#isStrained);
     this.#queues.set(name, queue);
     return queue;
   }
@@ -95,11 +98,13 @@ export class OriginQueue {
   readonly #clock: Clock;
   readonly #limit: Limit;
   readonly #lines = { check: new Set<Waiting>(), soon: new Set<Waiting>(), bulk: new Set<Waiting>() };
+  readonly #isStrained: () => boolean;
   #active = 0;
   #isClosed = false;
   #cancelTimer: (() => void) | undefined;
 
-  constructor(clock: Clock, limit: Limit) {
+  constructor(clock: Clock, limit: Limit, isStrained: () => boolean) {
+    this.#isStrained = isStrained;
     this.#clock = clock;
     this.#limit = limit;
   }
@@ -185,7 +190,7 @@ export class OriginQueue {
         else if (isBorrowed && borrowedMs > 0) leave(this.#refusal(borrowedMs));
         else if (pausedMs > SHORT_PAUSE_MS && !isPatient) leave(this.#refusal(pausedMs));
         else if (pausedMs > 0) this.#cancelTimer ??= this.#clock.after(pausedMs, () => this.#advance());
-        else if (this.#active < this.pace.concurrency) leave();
+        else if (this.#active < (this.#isStrained() ? 1 : this.pace.concurrency)) leave();
         else return;
       }
   }

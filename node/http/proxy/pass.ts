@@ -53,7 +53,7 @@ function unless(signal: Signal, isIgnored: () => boolean): Signal {
   return own;
 }
 
-/** Returns the reply that passes an origin response on as it arrives. Throws `HTTP_OVERLOADED` for too many event streams. */
+/** Returns the reply that passes an origin response on as it arrives. Throws `HTTP_OVERLOADED` for an event stream without a file. */
 export function passedReply(
   context: Pick<EdgeContext, 'streams'>,
   { request, permit }: Exchange,

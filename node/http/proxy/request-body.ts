@@ -47,7 +47,7 @@ export class Upload {
   #cancelDeadline: (() => void) | undefined;
   #progress = { bytes: 0, at: 0 };
 
-  /** Throws `HTTP_BODY_LIMIT` or `HTTP_OVERLOADED`. */
+  /** Throws `HTTP_BODY_LIMIT`. */
   constructor(context: EdgeContext, exchange: Exchange) {
     const { request, permit } = exchange;
     if (exceeds(context.limits.body, Number(request.lines('content-length')[0] ?? 0)))

@@ -58,7 +58,7 @@ export type LinkReceiver = (frame: LinkFrame) => void;
 /** One end of a link. It can be transferred to a thread. */
 export interface LinkEnd {
   readonly port: MessagePort;
-  /** Number of frames on their way in each direction, in shared memory. */
+  /** Number of requests on their way in each direction, in shared memory. */
   readonly outgoing: Int32Array;
   readonly incoming: Int32Array;
 }
@@ -97,7 +97,7 @@ export class Link {
     });
   }
 
-  /** Number of frames that the other thread has not processed yet. */
+  /** Number of requests that the other thread has not processed yet. */
   get backlog(): number {
     return Atomics.load(this.#end.outgoing, 0);
   }
@@ -111,6 +111,7 @@ export class Link {
   }
 
   send(frame: LinkFrame): void {
+    if (frame[0] === 'request') Atomics.add(this.#end.outgoing, 0, 1);
     const frames = this.#frames.push(frame);
     if (frames >= BATCH_FRAMES || this.#bytes >= BATCH_BYTES) this.#flush();
     else if (frames === 1) setImmediate(() => this.#flush());
@@ -126,8 +127,10 @@ export class Link {
       const frames = this.#inbox.shift();
       if (!frames) break;
       count += frames.length;
-      Atomics.sub(this.#end.incoming, 0, frames.length);
-      for (const frame of frames) (this.channels.get(frame[1]) ?? this.#otherwise)(frame);
+      for (const frame of frames) {
+        if (frame[0] === 'request') Atomics.sub(this.#end.incoming, 0, 1);
+        (this.channels.get(frame[1]) ?? this.#otherwise)(frame);
+      }
     }
     this.#flush();
     if (this.#inbox.length > 0) setImmediate(() => this.#receive());
@@ -135,7 +138,6 @@ export class Link {
 
   #flush(): void {
     if (this.#frames.length === 0) return;
-    Atomics.add(this.#end.outgoing, 0, this.#frames.length);
     this.#end.port.postMessage(this.#frames, this.#buffers);
     this.#frames = [];
     this.#buffers = [];

@@ -44,7 +44,7 @@ export class Passes {
 
   constructor({ options, via, pop }: Names, origin: OriginOptions, fetches: SharedCounts, deps: Deps) {
     const { clock, log, metrics } = deps;
-    this.#context = { options, via, pop, streams: new ProxiedStreams(options.maxConnections, metrics) };
+    this.#context = { options, via, pop, streams: new ProxiedStreams(metrics) };
     this.#deps = deps;
     this.#fetches = fetches;
     // The main thread logs each outage once.

@@ -1,35 +1,15 @@
-import { ServerResponse } from 'node:http';
-import { LRUCache } from 'lru-cache';
-import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
+import { codeOf } from '../../../protocol/core/errors.ts';
 import type { Key16, ResourceKey } from '../../../protocol/core/ids.ts';
-import { declareLimit, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { leftGarbage } from '../../platform/garbage.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
-import type { Sent } from '../cache/reply.ts';
-import type { ClientChannel, Delivery } from '../delivery/delivery.ts';
+import type { Delivery } from '../delivery/delivery.ts';
 import { drained } from '../delivery/writing.ts';
 import type { BegunFile, HttpRequest, HttpResponse } from '../messages/messages.ts';
 import { ChannelStream } from './channel-stream.ts';
 import { declineExtent, writeLentExtent } from './lent-extents.ts';
 import { Link, type LinkEnd, type LinkFrame } from './link.ts';
 import type { ThreadCache } from './thread-cache.ts';
-
-const BACKLOG_MAX = 8_192;
-/** Maximum number of pipelined requests that wait for their turn. */
-const PIPELINED_MAX = 2_048;
-
-export interface RelayOptions {
-  /** The limit `thread.unsent`. */
-  readonly unsentBytes: number;
-}
-
-export const declareRelayLimits = (metrics: Metrics, { unsentBytes }: RelayOptions) => ({
-  unsent: declareLimit(metrics, 'thread.unsent', { max: unsentBytes }),
-});
-
-/** Whether Node holds a response back until earlier ones are complete. */
-export const isPipelined = (response: HttpResponse): response is HttpResponse & ServerResponse =>
-  response instanceof ServerResponse && !response.socket;
 
 /** A request that the main thread is answering. */
 interface Relayed {
@@ -45,37 +25,18 @@ export class Relay {
   readonly #delivery: Delivery;
   readonly #link: Link;
   readonly #metrics: Metrics;
-  readonly #limits: Record<'unsent', Limit>;
   readonly #connections = new WeakMap<object, ChannelStream>();
-  readonly #pipelined = new Set<HttpResponse>();
-  /** Complete HTTP/2 responses that wait for their client. Each has its own bytes, which quotas no longer count. */
-  readonly #unsent: LRUCache<HttpResponse, true>;
   #lastChannel = 0;
 
-  constructor(
-    end: LinkEnd,
-    options: RelayOptions,
-    metrics: Metrics,
-    delivery: Delivery,
-    copies: ThreadCache,
-  ) {
+  constructor(end: LinkEnd, metrics: Metrics, delivery: Delivery, copies: ThreadCache) {
     this.#delivery = delivery;
     this.#metrics = metrics;
-    this.#limits = declareRelayLimits(metrics, options);
     this.#link = new Link(end, (frame) => {
       if (frame[0] === 'copy') copies.add(frame[2]);
       else if (frame[0] === 'site') copies.addSite(frame[2]);
       // The client has left before its body was needed.
       else if (frame[0] === 'read') this.#link.send(['close', frame[2]]);
       else if (frame[0] === 'extent') declineExtent(this.#link, frame[1]);
-    });
-    this.#unsent = new LRUCache({
-      maxSize: options.unsentBytes,
-      disposeAfter: (_value, response, reason) => {
-        if (reason !== 'evict') return;
-        this.#limits.unsent.reject();
-        response.destroy();
-      },
     });
   }
 
@@ -89,14 +50,11 @@ export class Relay {
     const verdict = message.received as AdmissionVerdict | undefined;
     // The main thread admits the request again, and counts it then.
     if (verdict?.kind === 'admitted' && !begun) verdict.request.rate?.release();
-    if (begun) this.#send({ message, response, connection: this.#connectionOf(message) }, begun);
-    else if (isPipelined(response)) this.#awaitTurn(message, response);
-    else this.#send({ message, response, connection: this.#connectionOf(message) });
+    this.#send({ message, response, connection: this.#connectionOf(message) }, begun);
   }
 
-  /** See `Publisher.check`. Does nothing while the main thread is overloaded. */
+  /** See `Publisher.check`. */
   async check(key16: Key16): Promise<void> {
-    if (this.#link.backlog >= BACKLOG_MAX) return;
     const channel = ++this.#lastChannel;
     this.#link.send(['check', channel, key16]);
     await new Promise((resolve) => this.#link.channels.set(channel, resolve));
@@ -108,38 +66,6 @@ export class Relay {
     const channel = ++this.#lastChannel;
     this.#link.send(['retain', channel, file]);
     return () => this.#link.send(['close', channel]);
-  }
-
-  /** Counts a complete body until its client has read it. Call this before the response ends. */
-  countUnsent({ message, response }: ClientChannel, size: number): void {
-    if (!message.stream || size === 0 || response.destroyed) return;
-    response.once('close', () => this.#unsent.delete(response));
-    this.#unsent.set(response, true, { size });
-    this.#limits.unsent.record(this.#unsent.calculatedSize);
-  }
-
-  /** Delays a pipelined request. Otherwise, a client that never reads could get any number of bodies buffered. */
-  #awaitTurn(message: HttpRequest, response: HttpResponse & ServerResponse): void {
-    if (this.#pipelined.size >= PIPELINED_MAX) {
-      this.#refuse(message, response);
-      return;
-    }
-    this.#pipelined.add(response);
-    response.once('close', () => this.#pipelined.delete(response));
-    response.once('socket', () => process.nextTick(() => this.forward(message, response)));
-  }
-
-  /** Refuses a request without the main thread. */
-  refuse(error: PresageError, channel: ClientChannel): Promise<Sent | undefined> {
-    this.#metrics.count('edge_refused_total', { code: error.code });
-    return this.#delivery.refuse(error, channel);
-  }
-
-  #refuse(message: HttpRequest, response: HttpResponse): void {
-    void this.refuse(new PresageError('HTTP_OVERLOADED', 'too many requests are waiting'), {
-      message,
-      response,
-    });
   }
 
   /** Returns the stream that represents the connection in the main thread. It has bytes only in a tunnel. */
@@ -235,7 +161,9 @@ export class Relay {
         response.addTrailers(frame[2]);
         return;
       case 'end':
-        this.#end(channel, frame[2], relayed);
+        this.#link.channels.delete(channel);
+        response.end(frame[2]);
+        leftGarbage(frame[2]?.length ?? 0);
         return;
       case 'close':
         this.#link.channels.delete(channel);
@@ -251,12 +179,5 @@ export class Relay {
     body.once('close', () => connection.off('close', abort));
     if (message.pipe) message.pipe(body);
     else body.end();
-  }
-
-  #end(channel: number, body: Uint8Array | string | undefined, { message, response }: Relayed): void {
-    this.#link.channels.delete(channel);
-    this.countUnsent({ message, response }, body?.length ?? 0);
-    response.end(body);
-    leftGarbage(body?.length ?? 0);
   }
 }

@@ -19,8 +19,8 @@ export interface QuotaTables {
   /** For each bucket, the time at which it will be full, ms of the system's monotonic clock. */
   readonly fullAt: Float64Array;
   readonly rates: RateTable;
-  /** See `FetchQueue.standing`. */
-  readonly standing: Int32Array;
+  /** See `FetchQueue.length`. */
+  readonly queued: Int32Array;
 }
 
 export const quotaTables = (threads: number): QuotaTables => ({
@@ -29,7 +29,7 @@ export const quotaTables = (threads: number): QuotaTables => ({
   fills: connectionTable(threads + 1),
   fullAt: new Float64Array(new SharedArrayBuffer(BUCKETS * Float64Array.BYTES_PER_ELEMENT)),
   rates: rateTable(randomInt(2 ** 32)),
-  standing: new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT)),
+  queued: new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT)),
 });
 
 /** Returns how far the system's monotonic clock is ahead of that of a thread, which shows `now`, ms. */
@@ -37,7 +37,7 @@ export const clockOffsetMs = (now: number): number => Number(process.hrtime.bigi
 
 /** Returns the tables as one thread uses them. `now` is the time of its own monotonic clock, ms. */
 export function sharedQuotas(
-  { requests, fullAt, rates, standing }: QuotaTables,
+  { requests, fullAt, rates, queued }: QuotaTables,
   thread: number,
   now: number,
 ): SharedQuotas {
@@ -45,7 +45,7 @@ export function sharedQuotas(
   return {
     requests: countsOf(requests, thread),
     rates: { table: rates, offsetMs },
-    standing,
+    queued,
     bucketOf: (name, rate) => {
       const at = hash32(name, requests.seed) % BUCKETS;
       return new SharedBucket(fullAt, at, rate, offsetMs);

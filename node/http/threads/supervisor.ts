@@ -72,11 +72,9 @@ export class ThreadSupervisor {
 
   /** Counts the activity of the thread up to now. */
   async collect(): Promise<void> {
-    const { clock, memory } = this.#deps.edge.context.deps;
+    const { clock } = this.#deps.edge.context.deps;
     const tails = this.#deps.edge.seen.orders(clock.monotonic());
-    const report = await this.call((worker) =>
-      worker.report(memory?.spareBytes ?? Number.POSITIVE_INFINITY, tails),
-    );
+    const report = await this.call((worker) => worker.report(tails));
     this.#missedReports = 0;
     if (!report) return;
     this.#count(report);
@@ -162,8 +160,7 @@ export class ThreadSupervisor {
     this.#thread.remote
       .requested()
       .then(
-        // The thread may still have an old figure for the spare memory.
-        () => this.#scheduleReport(0),
+        () => this.#scheduleReport(),
         () => undefined,
       )
       .finally(() => {

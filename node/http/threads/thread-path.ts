@@ -1,9 +1,10 @@
-import { PIECE_BYTES } from '../../../protocol/core/ports/extents.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { SLICE_BYTES, type SlicedFile } from '../../../protocol/core/slices.ts';
+import { Gate, type Kind } from '../../platform/gate.ts';
 import type { SharedCounts } from '../../platform/shared-counts.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
 import type { Admitted } from '../admission/exchange.ts';
-import { FLOODED } from '../admission/fetch-queue.ts';
+import { type FetchQueue, FLOODED, kindOf, patienceOf, QUEUED_MAX } from '../admission/fetch-queue.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Resolver } from '../admission/resolver.ts';
 import type { HitContext } from '../cache/context.ts';
@@ -19,15 +20,14 @@ import { parseRanges } from '../semantics/ranges.ts';
 import { waitOf } from '../waits.ts';
 import type { PassedUrls } from './passed-urls.ts';
 import type { Passes } from './passes.ts';
-import { isPipelined, type Relay } from './relay.ts';
+import type { Relay } from './relay.ts';
 import type { RequestLog } from './request-log.ts';
 import type { StoredHits } from './stored-hits.ts';
 
 // The part of `request-path.ts` that an HTTP thread runs. Only the main thread decides what is cached. A thread can:
 // - serve a hit from its own memory, or from the store (`stored-hits.ts`)
 // - *pass* a request directly to the origin, if a rule bypasses the cache or the URL is known to be uncacheable
-// - refuse a miss during a flood (`admission/fetch-queue.ts`)
-// - *relay* any other request to the main thread
+// - *relay* any other request to the main thread, and let it wait while that is busy (`admission/fetch-queue.ts`)
 
 export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'exchanges' | 'delivery'> {
   readonly context: HitContext;
@@ -39,6 +39,9 @@ export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'excha
   readonly passes: Passes | undefined;
   readonly picker: Picker;
   readonly relay: Relay;
+  /** See `gateToMainThread`. */
+  readonly gate: Gate;
+  readonly metrics: World['metrics'];
   readonly log: RequestLog;
 }
 
@@ -46,7 +49,7 @@ type Serve = (exchange: OpenExchange) => Promise<void>;
 
 /** Serves a request that its connection has not answered from memory. */
 export function handleInThread(parts: ThreadParts, channel: ClientChannel): void {
-  const { exchanges, relay, log } = parts;
+  const { log } = parts;
   const { message, response } = channel;
   // A request without `pipe` comes from the HTTP/1.1 fast path, which has already looked for a hit.
   const hit = message.pipe && !log.isFull && receive(parts, message, message.socket);
@@ -54,39 +57,89 @@ export function handleInThread(parts: ThreadParts, channel: ClientChannel): void
     sendPrepared(hit, response);
     return;
   }
-  const forward = () => relay.forward(message, response);
   const verdict = message.received as AdmissionVerdict | undefined;
   // NTLM and Negotiate authenticate the whole connection, so it must get no more cache hits. Mark it even if this
   // thread has not admitted the request, because the main thread may do so.
   if (verdict?.kind !== 'admitted' && hasConnectionToken(message.rawHeaders)) markSignedIn(message.socket);
-  const admitted = verdict?.kind === 'admitted' && !response.destroyed ? verdict : undefined;
-  const serve = admitted && choose(parts, admitted, channel);
-  if (serve && !admitted.request.rate?.take()) void exchanges.run(admitted, channel, serve, forward);
-  else if (
-    admitted &&
-    needsFetch(parts, admitted) &&
-    !exchanges.quotas.admitFetch(admitted.client, relay.backlog)
-  )
-    refuseMiss(parts, admitted, channel);
-  else forward();
+  const tryItself = () => servesItself(parts, channel);
+  // While a miss waits, the crowd that it belongs to may fill the cache.
+  if (!tryItself()) relayInTurn(parts, channel, tryItself);
 }
 
-/** Whether a request would begin a fetch. The crowd that joins a fill costs little, also during a flood. */
-const needsFetch = ({ hits, fills }: ThreadParts, { resolved: { key16 }, action }: Admitted): boolean =>
-  action?.kind !== 'respond' && fills.elsewhere(key16) === 0 && hits?.mayHave(key16) === false;
+function admittedOf({ message, response }: ClientChannel): Admitted | undefined {
+  const verdict = message.received as AdmissionVerdict | undefined;
+  return verdict?.kind === 'admitted' && !response.destroyed ? verdict : undefined;
+}
 
-function refuseMiss(
-  { context, exchanges, relay, log }: ThreadParts,
+/** Returns false if only the main thread can serve a request. */
+function servesItself(parts: ThreadParts, channel: ClientChannel): boolean {
+  const admitted = admittedOf(channel);
+  const serve = admitted && choose(parts, admitted, channel);
+  if (!serve || admitted.request.rate?.take()) return false;
+  void parts.exchanges.run(admitted, channel, serve, () => relayInTurn(parts, channel));
+  return true;
+}
+
+/** Returns the gate at which requests wait while the main thread has enough of them. Fetches also wait for its queue. */
+export const gateToMainThread = (clock: World['clock'], relay: Relay, fetches: FetchQueue): Gate =>
+  new Gate(clock, {
+    isOpen: (kind) => relay.backlog + (kind === 'cached' ? 0 : fetches.waiting) < QUEUED_MAX,
+  });
+
+/** Relays a request as soon as the main thread has room. If that takes a while, `instead` may serve it after all. */
+function relayInTurn(parts: ThreadParts, channel: ClientChannel, instead?: () => boolean): void {
+  const { context, exchanges, gate, relay } = parts;
+  const { message, response } = channel;
+  if (response.destroyed) return;
+  const { clock, demand } = context.deps;
+  const admitted = admittedOf(channel);
+  const network = exchanges.clientOf(message).prefixHash;
+  const kind = admitted ? kindInThread(parts, admitted) : 'cached';
+  if (gate.isFree(network, kind)) {
+    relay.forward(message, response);
+    return;
+  }
+  const [at, startedAt] = [demand.now(), clock.monotonic()];
+  const { fetches } = exchanges.quotas;
+  const leave = gate.wait({
+    network,
+    kind,
+    patienceMs: patienceOf(gate, kind),
+    enter() {
+      response.off('close', leave);
+      fetches.recordWait(startedAt);
+      if (!instead?.()) relay.forward(message, response);
+    },
+    expire() {
+      response.off('close', leave);
+      // Another request has fetched the response meanwhile, or begun to.
+      if (!admitted || kindInThread(parts, admitted) === 'cached')
+        return relayInTurn(parts, channel, instead);
+      fetches.limit.reject();
+      void refuse(parts, admitted, channel, at, startedAt);
+    },
+  });
+  response.once('close', leave);
+}
+
+/** Tells whether a request would begin a fetch. The crowd that joins a fill costs little, also during a flood. */
+function kindInThread({ hits, fills }: ThreadParts, { request, resolved, action, bypass }: Admitted): Kind {
+  const { key16 } = resolved;
+  const isKnown = !bypass && (fills.elsewhere(key16) > 0 || hits?.mayHave(key16) !== false);
+  return isKnown || action?.kind === 'respond' ? 'cached' : kindOf(request.method);
+}
+
+async function refuse(
+  { delivery, metrics, log }: ThreadParts,
   admitted: Admitted,
   channel: ClientChannel,
-): void {
-  const { clock, demand } = context.deps;
-  const [at, startedAt] = [demand.now(), clock.monotonic()];
-  exchanges.quotas.refuse(FLOODED.code, async () => {
-    const sent = await relay.refuse(FLOODED, channel);
-    const source = { kind: 'none', error: FLOODED.code } as const;
-    if (sent) log.add(admitted.client, admitted, at, startedAt, { ...sent, size: 0, source });
-  });
+  at: number,
+  startedAt: number,
+): Promise<void> {
+  metrics.count('edge_refused_total', { code: FLOODED.code });
+  const sent = await delivery.refuse(FLOODED, channel, undefined, admitted.request);
+  const source = { kind: 'none', error: FLOODED.code } as const;
+  if (sent) log.add(admitted.client, admitted, at, startedAt, { ...sent, size: 0, source });
 }
 
 function choose(
@@ -114,27 +167,23 @@ function choose(
       ? (exchange) => pass(parts, passes, exchange)
       : undefined;
   }
-  if (picker.hasTaken(admitted) || hasBody(message) || isPipelined(response)) return undefined;
+  if (picker.hasTaken(admitted) || hasBody(message)) return undefined;
   // A hit needs no connection to the origin, but pipelined ones must not pile up.
   return hits?.mayHave(resolved.key16) && hasRoom(response.isQueued ? undefined : Number.POSITIVE_INFINITY)
     ? (exchange) => serveHit(parts, hits, exchange)
     : undefined;
 }
 
-async function serveHit(
-  { context, resolver, picker, delivery, relay, log }: ThreadParts,
-  hits: StoredHits,
-  exchange: OpenExchange,
-): Promise<void> {
+async function serveHit(parts: ThreadParts, hits: StoredHits, exchange: OpenExchange): Promise<void> {
+  const { context, resolver, picker, delivery, relay, log } = parts;
   const { client, resolved, message, response, at, startedAt } = exchange;
   const reply = await hits.replyTo(exchange);
   const stored = reply?.source.stored;
   if (response.destroyed) return;
   if (!stored || !resolver.isCurrent(resolved) || picker.takes(exchange, stored, startedAt))
-    return relay.forward(message, response);
+    return relayInTurn(parts, exchange);
   // Only the main thread knows which PoP has room.
-  if (overflowingBytes(context, exchange, reply) > 0) return relay.forward(message, response);
-  relay.countUnsent(exchange, Math.min(PIECE_BYTES, reply.body.whole?.length ?? 0));
+  if (overflowingBytes(context, exchange, reply) > 0) return relayInTurn(parts, exchange);
   const release =
     stored.file && isLongRead(exchange.request, stored.file) ? relay.retain(stored.file.key) : undefined;
   const sent = await delivery.send(reply, exchange, exchange);
@@ -143,7 +192,7 @@ async function serveHit(
   else release?.();
   if ('failure' in sent) {
     const { file, isReusable } = stored;
-    if (!file || !(sent.failure instanceof Handover)) return relay.forward(message, response);
+    if (!file || !(sent.failure instanceof Handover)) return relayInTurn(parts, exchange);
     const { clock } = context.deps;
     const arrivedAt = clock.now() - (clock.monotonic() - startedAt);
     return relay.forward(message, response, {
@@ -171,13 +220,12 @@ const isLongRead = ({ range }: EdgeRequest, { size }: SlicedFile): boolean =>
   parseRanges(range ?? '', size)?.some(({ start, end }) => end - start > SLICE_BYTES) ?? true;
 
 async function pass(
-  { context, delivery, relay, log }: ThreadParts,
+  { context, delivery, log }: ThreadParts,
   passes: Passes,
   exchange: OpenExchange,
 ): Promise<void> {
   const { client, at, startedAt, response } = exchange;
   const reply = await passes.forward(exchange);
-  relay.countUnsent(exchange, reply.body.whole?.length ?? 0);
   const sent = await delivery.send(reply, exchange, exchange);
   // The origin has got the request, so the main thread must not send it again.
   if ('failure' in sent) return response.destroy();

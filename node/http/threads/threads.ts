@@ -14,7 +14,6 @@ import { ChangeCounters } from './change-counters.ts';
 import { connectionTable, countsOf, totalsOf } from './connection-counts.ts';
 import { PassedUrls, passedMemory } from './passed-urls.ts';
 import { Publisher } from './publisher.ts';
-import { declareRelayLimits } from './relay.ts';
 import { clockOffsetMs, quotaTables, sharedQuotas } from './shared-quotas.ts';
 import { ThreadSupervisor } from './supervisor.ts';
 import type { WorkerSettings } from './worker.ts';
@@ -36,7 +35,7 @@ const SHARED_FORMS_BYTES_MAX = 64 * 1024 * 1024;
 /** Longest wait of `status`, the metrics and a shutdown for a thread that may be stuck, real ms. */
 const REPLY_MS = 1_000;
 
-export interface HttpThreadsOptions extends Pick<WorkerSettings, 'keepsHeads' | 'copyBytes' | 'unsentBytes'> {
+export interface HttpThreadsOptions extends Pick<WorkerSettings, 'keepsHeads' | 'copyBytes' | 'formBytes'> {
   readonly threads: number;
   /** Without these, the main thread reads all responses from the disk. */
   readonly store?: WorkerSettings['store'];
@@ -58,8 +57,6 @@ export class HttpThreads implements ListenerGroup {
     const { options, via, pop, deps } = edge.context;
     const changes = new ChangeCounters();
     const quotas = quotaTables(threads);
-    // Compressed bodies get as much memory as unsent ones: half in the threads, and half between them.
-    const formBytes = Math.ceil(rest.unsentBytes / 2);
     const settings: WorkerSettings = {
       ...rest,
       options,
@@ -67,9 +64,8 @@ export class HttpThreads implements ListenerGroup {
       pop,
       demand: { offsetMs: deps.demand.at(0), speed: deps.demand.speed },
       hasLeaseIssuer: deps.leaseIssuer !== undefined,
-      memoryBytes: deps.memory && deps.memory.limit.max / threads,
-      formBytes,
-      forms: formsMemory(Math.min(SHARED_FORMS_BYTES_MAX, threads * formBytes)),
+      totalBytes: deps.memory?.limit.max,
+      forms: formsMemory(Math.min(SHARED_FORMS_BYTES_MAX, threads * rest.formBytes)),
       changes: changes.memory,
       passed: passedMemory(),
       connections: connectionTable(threads),
@@ -95,7 +91,6 @@ export class HttpThreads implements ListenerGroup {
       (target) => changes.increment(target),
       (key) => publisher.expired(key),
     );
-    declareRelayLimits(deps.metrics, settings);
     declareLimit(deps.metrics, 'http.connections', {
       max: options.maxConnections,
       used: () => sum(totalsOf(settings.connections)),

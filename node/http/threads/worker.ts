@@ -8,8 +8,8 @@ import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
 import { COUNTED_PER_SECOND, Sampler } from '../../../protocol/demand/sampler.ts';
 import { Uplink } from '../../../protocol/routing/uplink.ts';
 import { systemClock as clock, demandClock } from '../../platform/clock.ts';
-import { collectGarbage } from '../../platform/garbage.ts';
 import { clientCountries } from '../../platform/geoip.ts';
+import { MemoryMonitor } from '../../platform/memory.ts';
 import { preparePageCache } from '../../platform/page-cache.ts';
 import { raisePriority } from '../../platform/priority.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
@@ -23,7 +23,6 @@ import { Offers, Picker } from '../checks/picker.ts';
 import { Delivery } from '../delivery/delivery.ts';
 import { Encodings } from '../delivery/encodings.ts';
 import { type FormsMemory, SharedForms } from '../delivery/shared-forms.ts';
-import { abortStalled } from '../delivery/stalled-responses.ts';
 import { Exchanges } from '../exchanges.ts';
 import { type ListenerPlan, Listeners } from '../listeners/listeners.ts';
 import { type FindEncoded, MemoryHits } from '../memory-hits.ts';
@@ -37,29 +36,27 @@ import { type ConnectionTable, countsOf } from './connection-counts.ts';
 import type { LinkEnd } from './link.ts';
 import { PassedUrls } from './passed-urls.ts';
 import { Passes } from './passes.ts';
-import { Relay, type RelayOptions } from './relay.ts';
+import { Relay } from './relay.ts';
 import { RequestLog, type RequestLogRow, type SliceLogRow } from './request-log.ts';
 import { clockOffsetMs, type QuotaTables, sharedQuotas } from './shared-quotas.ts';
 import { StoredHits } from './stored-hits.ts';
 import { CopyLookup, type Kept, ThreadCache } from './thread-cache.ts';
-import { handleInThread, type ThreadParts } from './thread-path.ts';
+import { gateToMainThread, handleInThread, type ThreadParts } from './thread-path.ts';
 
-/** Maximum share of time for forced garbage collections while memory is short. */
-const COLLECTING_SHARE = 0.02;
 /** Least interval at which files are closed that nobody reads, real ms. One that was evicted takes space until then. */
 const CLOSE_MS = 1_000;
 /** The main thread locates clients when it counts their hits. */
 const NO_REGION = '' as RegionId;
 
 /** The settings that all threads have in common. */
-export interface WorkerSettings extends Pick<HitContext, 'options' | 'via' | 'pop'>, RelayOptions {
+export interface WorkerSettings extends Pick<HitContext, 'options' | 'via' | 'pop'> {
   readonly demand: { readonly offsetMs: number; readonly speed: number };
   /** Whether trusted addresses are caches. Only the main thread can lease responses to them. */
   readonly hasLeaseIssuer: boolean;
   /** See `RequestLog`. */
   readonly keepsHeads: boolean;
-  /** See `FastPathDeps.memoryBytes`. */
-  readonly memoryBytes: number | undefined;
+  /** `memory.total`. Absent if no load is shed. */
+  readonly totalBytes: number | undefined;
   /** Memory for `ThreadCache`. Blobs get half as much. */
   readonly copyBytes: number;
   /** Memory for the compressed bodies of one thread, and that through which they share them. */
@@ -103,20 +100,11 @@ export interface WorkerReport extends ThreadReport {
 /** An HTTP thread. This class builds its parts and reports their work. `thread-path.ts` tells how they serve a request. */
 export class HttpWorker {
   readonly #records = new ThreadRecords();
-  readonly #memory = {
-    spareBytes: 1,
-    // The main thread gets all requests long before, because it paces and refuses them.
-    isExhausted: false,
-    received: () => undefined,
-    onExhausted: () => undefined,
-    limit: declareLimit(this.#records.metrics, 'memory.total', { max: 0 }),
-  };
   readonly #tapped = new BatchingSink();
   readonly #parts: ThreadParts;
   readonly #listeners: Listeners;
   readonly #view: StoreView | undefined;
   #loop = performance.eventLoopUtilization();
-  #collectAt = 0;
   #closeAt = 0;
   #isQuiet = true;
   #onRequest: (() => void) | undefined;
@@ -142,7 +130,11 @@ export class HttpWorker {
     // The main thread measures the use of the limits that all threads share.
     const counts = { ...metrics, track: () => undefined };
     const limits = { head: declareLimit(counts, 'request.head', { max: HEADER_BYTES_MAX }) };
-    const deps = { clock, metrics: counts, demand: context.deps.demand, memory: this.#memory };
+    const { totalBytes } = data;
+    // A flood can keep the main thread from running, so each thread measures for itself.
+    const memory =
+      totalBytes === undefined ? undefined : new MemoryMonitor(totalBytes, { clock, metrics: counts });
+    const deps = { clock, metrics: counts, demand: context.deps.demand, ...(memory && { memory }) };
     const encodings = new Encodings({
       ...deps,
       keptBytes: data.formBytes,
@@ -157,7 +149,7 @@ export class HttpWorker {
       encodings,
       clientTimeoutMs: options.clientTimeoutMs,
     });
-    const relay = new Relay(data.link, data, metrics, delivery, copies);
+    const relay = new Relay(data.link, metrics, delivery, copies);
     const encoded: FindEncoded = (replica, coding) =>
       copies.encoded(replica, coding) ?? encodings.get(replica, coding);
     const picker = new Picker(new Offers(), options.makesBackgroundRequests);
@@ -188,14 +180,16 @@ export class HttpWorker {
         new Passes(data, data.origin, countsOf(quotas.fetches, number), { clock, log, metrics: counts }),
       delivery,
       relay,
+      gate: gateToMainThread(clock, relay, exchanges.quotas.fetches),
+      metrics,
       log: requests,
     };
     this.#parts = parts;
     this.#listeners = new Listeners(data.options, {
       clock,
       metrics,
-      memory: this.#memory,
-      memoryBytes: data.memoryBytes,
+      memory,
+      memoryBytes: totalBytes && totalBytes / data.connections.rows.length,
       shared: countsOf(data.connections, data.number),
       isFront: (address) => clients.isFront(address),
       // With a full log, clients wait for the main thread, so that no hit goes uncounted.
@@ -246,14 +240,8 @@ export class HttpWorker {
     this.#onRequest = undefined;
   }
 
-  /** @param spareBytes see `Memory` */
-  report(spareBytes: number, tails: readonly TailOrder[]): WorkerReport {
-    this.#memory.spareBytes = spareBytes;
-    const { exchanges, relay, log, passes } = this.#parts;
-    if (spareBytes <= 0) {
-      abortStalled(exchanges.inProgress, this.#memory.limit);
-      this.#collect();
-    }
+  report(tails: readonly TailOrder[]): WorkerReport {
+    const { relay, log, passes } = this.#parts;
     if (clock.monotonic() >= this.#closeAt) {
       this.#closeAt = clock.monotonic() + CLOSE_MS;
       this.#view?.blobs.closeIdle();
@@ -277,14 +265,6 @@ export class HttpWorker {
       busyMs: active,
       elapsedMs: active + idle,
     };
-  }
-
-  /** The forced collections of the main thread do not reach this heap. */
-  #collect(): void {
-    const startedAt = clock.monotonic();
-    if (startedAt < this.#collectAt) return;
-    collectGarbage();
-    this.#collectAt = startedAt + (clock.monotonic() - startedAt) / COLLECTING_SHARE;
   }
 }
 

@@ -70,57 +70,27 @@ export const LIMITS = {
   'process.files': limit(
     'count',
     '`LimitNOFILE` or `ulimit -n`',
-    'Open files and sockets; their use is not measured. The start and `doctor` warn if `http.connections` needs more.',
-  ),
-  'http.tunnels': limit(
-    'count',
-    'half of `http.connections`',
-    'WebSocket connections and other upgrades. Further handshakes get 503.',
-  ),
-  'http.events': limit(
-    'count',
-    'a quarter of `http.connections`',
-    'Streams of server-sent events. Further ones get 503.',
-  ),
-  'http.grpc': limit(
-    'count',
-    'a quarter of `http.connections`',
-    'gRPC calls in progress. Further ones get 503, which clients report as UNAVAILABLE.',
-  ),
-  'http.uploads': limit(
-    'count',
-    'a quarter of `http.connections`',
-    'Request bodies on their way to origins. Further requests get 503.',
+    'Open files and sockets. The last quarter, at most 2,048, is a reserve: 100 fetches begin each second, new connections are treated as at `http.connections`, and new tunnels, event streams and gRPC calls get 503. The use is not shown.',
   ),
   'http.fetches': limit(
-    'count',
-    '1,024',
-    'Requests that wait for the processor to begin their fetch, once there have been some for 2 s. Further misses get 503, first those of the busiest networks.',
-  ),
-  'thread.unsent': limit(
-    'bytes',
-    'a 32nd of `memory.total` for all threads',
-    'Complete HTTP/2 responses from the main thread or the disk that clients have not read. The oldest are aborted.',
+    'ms',
+    '10 s',
+    'Wait of a miss or a passed request for the processor, which then gets 503. Networks take turns. Writes wait for 30 s, and so do reads while fewer than 256 networks wait.',
   ),
   'thread.buffers': limit(
     'bytes',
     'a 16th of `memory.total` for all threads',
-    'Windows of HTTP/2 uploads, and unsent HTTP/2 hits from memory. Beyond it, an upload sends 256 KiB per round trip, and requests wait on connections with over 1 MiB of unsent hits.',
-  ),
-  'client.connections': limit(
-    'count',
-    'an eighth of `http.connections`',
-    'Open connections of one client network. A new one replaces an idle one, or is closed.',
+    'Windows of HTTP/2 uploads, and HTTP/2 responses that are unsent or awaited. Beyond it, an upload sends 256 KiB per round trip, and further requests wait on connections that hold 1 MiB.',
   ),
   'client.requests': limit(
     'count',
     '`http.client.requests`',
-    'Requests in flight of one client network, except hits from memory. Further ones get 429.',
+    'Requests in flight of one client network, except hits from memory. Further ones wait, and get 429 after 30 s.',
   ),
   'client.misses': limit(
     'per second',
     '`http.client.misses`',
-    'Fetches that one client network starts. Further ones wait, or get 429 if that would take over 5 s.',
+    'Fetches that one client network starts. Further ones wait, or get 429 if that would take over 30 s.',
   ),
   'client.resets': limit(
     'count',
@@ -316,13 +286,28 @@ export const LIMITS = {
   ),
 } as const satisfies Readonly<Record<string, LimitSpec>>;
 
-/** Limits that a release had, with their units. They keep their rows in `status` and in the metrics, where all values are 0. */
-export const RETIRED_LIMITS: Readonly<Record<string, LimitSpec['unit']>> = {
+/**
+ * Limits that a release had, with their units. They keep their rows in `status` and in the metrics. One that is still declared
+ * shows its use, and the maximum of the limit that covers it now. The others show 0.
+ */
+export const RETIRED_LIMITS = {
+  'client.connections': 'count',
+  'http.events': 'count',
+  'http.grpc': 'count',
+  'http.tunnels': 'count',
+  'http.uploads': 'count',
   'origin.queue': 'count',
   'thread.backlog': 'count',
-};
+  'thread.unsent': 'bytes',
+} as const satisfies Readonly<Record<string, LimitSpec['unit']>>;
 
-export type LimitName = keyof typeof LIMITS;
+type RetiredName = keyof typeof RETIRED_LIMITS;
+export type LimitName = keyof typeof LIMITS | RetiredName;
+
+export const isRetiredLimit = (name: string): name is RetiredName => Object.hasOwn(RETIRED_LIMITS, name);
+
+export const unitOf = (name: LimitName): LimitSpec['unit'] =>
+  isRetiredLimit(name) ? RETIRED_LIMITS[name] : LIMITS[name].unit;
 
 /** The state of a limit, which is read only when an operator requests it. */
 export interface LimitGauge {

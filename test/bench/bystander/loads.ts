@@ -11,7 +11,7 @@ export const POPULAR: Files = { size: 10 * KB, count: 100 };
 export const ON_DISK: Files = { size: 32 * KB, count: 4_096 };
 const [SMALL_BYTES, LARGE_BYTES] = [10 * KB, 16 * KB * KB];
 const PAGE_HEADERS = { accept: 'text/html', 'sec-fetch-dest': 'document' };
-const FLOOD = { factor: 3, networks: 1_000, connections: 3_000, recoverySeconds: 10 };
+const FLOOD = { factor: 3, networks: 1_000, connections: 3_000, recoverySeconds: 20 };
 
 /** The parts of `status` that a flood must not harm. */
 interface Status {

@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { brotliDecompressSync, createGunzip, gunzipSync, gzipSync, zstdDecompressSync } from 'node:zlib';
 import { request } from 'undici';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import type { Memory } from '../../../node/platform/memory.ts';
 import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
+import { SetMemory } from '../../support/memory.ts';
 import { onLinux } from '../../support/system.ts';
 import { type Handler, startOrigin } from './origin.ts';
 
@@ -203,22 +203,16 @@ describe('Compression', () => {
   });
 
   it('sends the original while memory is short', async () => {
-    const limit = { max: 1 << 30, reject: () => undefined, record: () => undefined };
-    const memory = {
-      spareBytes: 0,
-      isExhausted: false,
-      limit,
-      received: () => undefined,
-      onExhausted: () => undefined,
-    };
-    const { get, store } = await start(giving(), { deps: { memory: memory as Memory } });
+    const memory = new SetMemory();
+    memory.measure('short');
+    const { get, store } = await start(giving(), { deps: { memory } });
     await store();
     expect(await get(GZIP)).toMatchObject({
       coding: undefined,
       text: PAGE,
       fields: { vary: 'Accept-Encoding' },
     });
-    memory.spareBytes = 1 << 29;
+    memory.measure('ample');
     expect(await get(GZIP)).toMatchObject({ coding: 'gzip', text: PAGE });
   });
 });

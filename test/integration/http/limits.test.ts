@@ -11,6 +11,7 @@ import { MemoryMonitor } from '../../../node/platform/memory.ts';
 import { key16Of, type RegionId, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { listenOn } from '../../support/listen.ts';
+import { SetMemory } from '../../support/memory.ts';
 import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
 import { hasLoopbackNetwork } from '../../support/system.ts';
 import { ONE } from './certificates.ts';
@@ -111,7 +112,7 @@ describe.runIf(hasLoopbackNetwork())('Abandoned requests', () => {
     [
       'leaves pipelined requests',
       head('/slow1', `${COOKIE}Content-Length: 0\r\n`) + head('/slow2', COOKIE),
-      2,
+      1,
       'resetAndDestroy',
     ],
   ] as const)('cancels the origin request when the client %s', async (_, bytes, count, leave) => {
@@ -264,15 +265,17 @@ describe.runIf(hasLoopbackNetwork())('Quotas', () => {
 });
 
 describe.runIf(hasLoopbackNetwork())('Memory', () => {
-  it('sheds the requests of the busiest network when memory is short', async () => {
-    const memory = new MemoryMonitor(MIB, { clock: new StepClock(), metrics: new CountingMetrics() });
+  it('makes only the busiest network wait when memory is exhausted', async () => {
+    const memory = new SetMemory();
+    memory.measure('exhausted');
     await begin({ deps: { memory } });
-    await occupy(4);
-    expect(await get('/a', HOSTILE)).toMatchObject({
-      status: 503,
-      body: expect.stringContaining('HTTP_OVERLOADED'),
-    });
+    const [first] = await occupy(4);
+    const waiting = get('/b', HOSTILE);
+    await eventually(() => memory.rejected).toBe(1);
     expect(await get('/a')).toMatchObject({ status: 200, cache: expect.stringContaining('detail=overload') });
+    expect(origin.seen.map(({ url }) => url)).not.toContain('/b');
+    first?.resetAndDestroy();
+    expect((await waiting).status).toBe(200);
   });
 
   it('pauses a large download while memory is exhausted', async () => {

@@ -61,7 +61,7 @@ async function start(setting: Partial<EdgeSetting>) {
 
 describe('Listeners', () => {
   it('applies one connection limit to all listeners', async () => {
-    const { edge, port } = await start({ options: { maxConnections: 8 } });
+    const { edge, port } = await start({ options: { maxConnections: 1 } });
     const other = await listenOn(edge);
     const idle = connect(port, '127.0.0.1');
     idle.write('OPTIONS * HTTP/1.1\r\nHost: a\r\n\r\n');

@@ -64,15 +64,10 @@ describe('Server-sent events', () => {
     },
   );
 
-  it('have their own limit, and leave the origin connections to other requests', async () => {
-    const options = { maxConnections: 8, trusted: ['127.0.0.1'] };
-    const { subscribe } = await start({ options, originOptions: { connections: 1 } });
-    const [first, second, third] = [await subscribe(), await subscribe(), await subscribe()];
-    expect([first, second, third].map(({ events }) => events.statusCode)).toEqual([200, 200, 503]);
-    await expect.poll(() => third.source.destroyed).toBe(true);
-    first.source.end();
-    await text(first.events);
-    expect((await subscribe()).events.statusCode).toBe(200);
+  it('may use all connections of clients, and leave those to the origin to other requests', async () => {
+    const { subscribe } = await start({ options: { maxConnections: 3 }, originOptions: { connections: 1 } });
+    const all = [await subscribe(), await subscribe(), await subscribe()];
+    expect(all.map(({ events }) => events.statusCode)).toEqual([200, 200, 200]);
   });
 
   it('are cut after the same pause as other bodies', async () => {

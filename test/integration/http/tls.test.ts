@@ -138,8 +138,7 @@ describe('TLS connection limits', () => {
   });
 
   it.each(['http/1.1', 'h2'])('replaces an idle %s connection, but not a busy one', async (protocol) => {
-    // Each client gets an eighth, which is one connection.
-    await start({ maxConnections: 8 });
+    await start({ maxConnections: 1 });
     const open = () =>
       connectTls({ host: '127.0.0.1', port, ALPNProtocols: [protocol], rejectUnauthorized: false });
     const answer = Promise.withResolvers<void>();

@@ -228,12 +228,12 @@ describe('Upgrades', () => {
     expect(seen.join()).not.toMatch(/upgrade/i);
   });
 
-  it.runIf(hasLoopbackNetwork())('limits the number of tunnels', async () => {
+  it.runIf(hasLoopbackNetwork())('lets tunnels use all connections', async () => {
     const { port } = await start([ACCEPTED], { options: { maxConnections: 2 } });
     const from = (localAddress: string) =>
       send(connect({ port, host: '127.0.0.1', localAddress }), HANDSHAKE);
     await expect.poll(from('127.0.1.1')).toContain('hello');
-    await expect.poll(from('127.0.2.1')).toContain(' 503 ');
+    await expect.poll(from('127.0.2.1')).toContain('hello');
   });
 
   it('closes an idle tunnel', async () => {

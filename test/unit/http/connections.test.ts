@@ -3,12 +3,16 @@ import type { Socket } from 'node:net';
 import { describe, expect, it } from 'vitest';
 import { Connections } from '../../../node/http/listeners/connections.ts';
 import { prefixOf } from '../../../node/platform/address.ts';
-import { CountingMetrics } from '../../support/step-clock.ts';
+import { SetMemory } from '../../support/memory.ts';
+import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
 
 /** The members of a socket that `Connections` uses. */
 class Connected extends EventEmitter {
   readonly remoteAddress: string;
   destroyed = false;
+  isServed = false;
+  bytesRead = 0;
+  bytesWritten = 0;
   constructor(remoteAddress: string) {
     super();
     this.remoteAddress = remoteAddress;
@@ -22,48 +26,37 @@ class Connected extends EventEmitter {
 function open(connections: Connections, addresses: readonly string[]): Connected[] {
   return addresses.map((text) => {
     const socket = new Connected(text.replace('!', ''));
-    connections.add(socket as unknown as Socket, () => !text.endsWith('!'));
+    const idle = !text.endsWith('!');
+    const served = { idle, load: { bytes: idle ? 0 : 2 ** 20, hasWrite: false }, retire: () => undefined };
+    connections.add(
+      socket as unknown as Socket,
+      () => (socket.isServed ? served : undefined),
+      () => (socket.isServed = true),
+    );
     return socket;
   });
 }
 const states = (sockets: readonly Connected[]) => sockets.map(({ destroyed }) => destroyed);
 
-const deps = { metrics: new CountingMetrics(), isFront: (address: string) => address === '10.9.9.9' };
+const deps = {
+  clock: new StepClock(),
+  metrics: new CountingMetrics(),
+  isFront: (address: string) => address === '10.9.9.9',
+};
 
 describe('Connections', () => {
-  it('counts a /24 as one client', () => {
-    const own = open(new Connections(16, deps), ['192.0.2.1!', '192.0.2.2!', '192.0.2.3']);
-    expect(states(own)).toEqual([false, false, true]);
+  it.each(['10.9.9.9!', '192.0.2.1!'])('lets %s use all connections', (address) => {
+    expect(states(open(new Connections(8, deps), Array(9).fill(address))).indexOf(true)).toBe(8);
   });
 
-  it('lets a trusted front use all connections', () => {
-    const own = open(new Connections(8, deps), Array(9).fill('10.9.9.9!'));
-    expect(states(own).indexOf(true)).toBe(8);
-  });
-
-  it('closes the oldest idle connection of a client at its limit', () => {
-    const connections = new Connections(24, deps);
-    const others = open(connections, ['10.0.2.1', '10.0.3.1']);
-    const own = open(connections, Array(4).fill('10.0.1.1'));
-    expect(states([...others, ...own])).toEqual([false, false, true, false, false, false]);
-  });
-
-  it('refuses a client whose connections all serve requests', () => {
-    const connections = new Connections(24, deps);
-    const own = open(connections, [...Array(3).fill('10.0.1.1!'), '10.0.1.1']);
-    expect(states(own)).toEqual([false, false, false, true]);
-    expect(states(open(connections, ['10.0.2.1']))).toEqual([false]);
-  });
-
-  it('counts an IPv6 /48 as one client, and a mapped IPv4 address as IPv4', () => {
-    const connections = new Connections(16, deps);
-    expect(states(open(connections, ['2001:db8::1', '2001:db8::2', '2001:db8:0:ffff::3']))).toEqual([
+  it.each([
+    ['a /24', ['192.0.2.1', '192.0.2.2']],
+    ['an IPv6 /48', ['2001:db8::1', '2001:db8:0:ffff::3']],
+    ['a mapped IPv4 address and its neighbor', ['::ffff:10.0.1.1', '10.0.1.2']],
+  ])('counts %s as one client, which loses its oldest idle connection', (_, pair) => {
+    expect(states(open(new Connections(3, deps), ['10.0.2.1', ...pair, '10.0.3.1']))).toEqual([
+      false,
       true,
-      false,
-      false,
-    ]);
-    expect(states(open(connections, ['::ffff:10.0.1.1', '::ffff:10.0.2.1', '10.0.1.1']))).toEqual([
-      false,
       false,
       false,
     ]);
@@ -103,9 +96,60 @@ describe('Connections', () => {
   });
 
   it('frees a slot when a connection closes', () => {
-    const connections = new Connections(8, deps);
+    const connections = new Connections(1, deps);
     const [first] = open(connections, ['10.0.1.1!']);
     first?.emit('close');
     expect(states(open(connections, ['10.0.1.1!', '10.0.1.1']))).toEqual([false, true]);
+  });
+});
+
+describe('Connections with little memory', () => {
+  const spread = (count: number, mark = '!') =>
+    Array.from({ length: count }, (_, n) => `10.${n >> 8}.${n & 255}.1${mark}`);
+
+  function start(addresses: readonly string[]) {
+    const [clock, memory] = [new StepClock(), new SetMemory()];
+    const connections = new Connections(16_384, { ...deps, clock, memory });
+    return { clock, memory, connections, first: open(connections, addresses) };
+  }
+
+  it('serves a crowd while memory is short, and lets only a large network wait', async () => {
+    const { connections, memory, clock } = start(Array(300).fill('192.0.2.1!'));
+    memory.measure('short');
+    const later = open(connections, [...spread(1_000), '192.0.2.1!']);
+    expect(later.findIndex(({ isServed }) => !isServed)).toBe(1_000);
+    await clock.advance(30_000);
+    expect(later.at(-1)).toMatchObject({ isServed: true, destroyed: false });
+  });
+
+  it('gives a new connection the place of one that closes, and closes the next after 30 s', async () => {
+    const { connections, memory, clock, first } = start(spread(300));
+    memory.measure('exhausted');
+    const later = open(connections, ['192.0.2.1!', '192.0.3.1!']);
+    await clock.advance(29_000);
+    expect([...first, ...later].filter(({ destroyed }) => destroyed)).toEqual([]);
+    first[0]?.emit('close');
+    await clock.advance(1_000);
+    expect(later).toMatchObject([
+      { isServed: true, destroyed: false },
+      { isServed: false, destroyed: true },
+    ]);
+  });
+
+  it('closes idle connections once they have been quiet, but keeps 256', async () => {
+    const { memory, clock, first } = start(spread(300, ''));
+    memory.measure('exhausted');
+    await clock.advance(2_000);
+    first[0]!.bytesRead += 1;
+    memory.measure('exhausted');
+    expect(states(first)).toEqual([false, ...Array(44).fill(true), ...Array(255).fill(false)]);
+  });
+
+  it('cuts the network that holds most only once memory is exhausted', () => {
+    const { memory, first } = start([...spread(300), ...Array(200).fill('192.0.2.1!')]);
+    memory.measure('short');
+    expect(states(first)).not.toContain(true);
+    memory.measure('exhausted', 10 * 2 ** 20);
+    expect([states(first).indexOf(true), memory.rejected]).toEqual([490, 10]);
   });
 });

@@ -1,18 +1,17 @@
 import { describe, expect, it } from 'vitest';
 import type { Client } from '../../../node/http/admission/client.ts';
 import { Quotas } from '../../../node/http/admission/quotas.ts';
-import { abortStalled } from '../../../node/http/delivery/stalled-responses.ts';
-import type { OpenExchange } from '../../../node/http/exchanges.ts';
 import { Backlog } from '../../../node/http/fills/backlog.ts';
 import { type Memory, MemoryMonitor } from '../../../node/platform/memory.ts';
 import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
+import { SetMemory } from '../../support/memory.ts';
 import { CountingMetrics, StepClock, settled } from '../../support/step-clock.ts';
 
 const MIB = 1024 * 1024;
 const QUOTAS = { requests: 99, misses: 99, bandwidth: 99 * MIB };
 const world = { clock: new StepClock(), metrics: new CountingMetrics() };
 const limit = declareLimit(world.metrics, 'memory.total', { max: 0 });
-const clientOf = (network: number) => ({ prefixHash: String(network) }) as Client;
+const clientOf = (network: number, isExempt = false) => ({ prefixHash: String(network), isExempt }) as Client;
 
 it('large downloads take turns, and small responses never wait for one', async () => {
   const turns: (() => void)[] = [];
@@ -36,21 +35,39 @@ it('large downloads take turns, and small responses never wait for one', async (
 });
 
 describe('When memory runs short', () => {
-  it('64 busy networks do not lock out another one', () => {
-    const quotas = new Quotas(QUOTAS, {
-      ...world,
-      memory: { limit, spareBytes: 0, isExhausted: true } as Memory,
-    });
-    for (let network = 0; network <= 64; network++) quotas.admit(clientOf(network));
-    expect(() => quotas.admit(clientOf(0))).toThrow(expect.objectContaining({ code: 'HTTP_OVERLOADED' }));
+  function start(level: 'short' | 'exhausted') {
+    const [clock, memory] = [new StepClock(), new SetMemory()];
+    memory.measure(level);
+    const quotas = new Quotas(QUOTAS, { ...world, clock, memory });
+    return { clock, memory, quotas, admit: (network: number) => quotas.admit(clientOf(network, true)) };
+  }
+
+  it('no request waits for it until it is exhausted', () => {
+    const { admit, quotas } = start('short');
+    const permits = Array.from({ length: 5_000 }, (_, at) => admit(at % 1_000));
+    expect([permits.filter(({ turn }) => turn), quotas.isStrained]).toEqual([[], false]);
   });
 
-  it('one browser is served until it is exhausted, and a flood is not', () => {
-    const memory = { limit, spareBytes: -MIB, isExhausted: false } as Memory;
-    const quotas = new Quotas(QUOTAS, { ...world, memory });
-    for (let count = 0; count < 32; count++) quotas.admit(clientOf(0));
-    expect(() => quotas.admit(clientOf(0))).toThrow(expect.objectContaining({ code: 'HTTP_OVERLOADED' }));
-    expect(() => quotas.admit(clientOf(1))).not.toThrow();
+  it('64 busy networks do not lock out another one', () => {
+    const { admit, quotas } = start('exhausted');
+    for (let at = 0; at < 4 * 64; at++) admit(at % 64);
+    expect([admit(0).turn, admit(64).turn, quotas.isStrained]).toEqual([
+      expect.any(Promise),
+      undefined,
+      true,
+    ]);
+  });
+
+  it('a request begins once there is some again, and is refused after 30 s without', async () => {
+    const { admit, clock, memory } = start('exhausted');
+    for (let network = 0; network < 128; network++) admit(network);
+    const early = admit(128).turn?.catch(({ code }) => code);
+    await clock.advance(1_000);
+    const late = admit(129).turn;
+    await clock.advance(29_000);
+    memory.measure('short');
+    await clock.advance(10);
+    expect([await early, await late]).toEqual(['HTTP_OVERLOADED', undefined]);
   });
 
   it('large bodies reserve memory before they arrive', async () => {
@@ -59,17 +76,6 @@ describe('When memory runs short', () => {
     expect([backlog.accepts(64 * MIB), backlog.accepts(10_000)]).toEqual([false, true]);
     await settled();
     expect(backlog.accepts(64 * MIB)).toBe(true);
-  });
-
-  it('only stalled responses are aborted, first in the network with the most', () => {
-    const aborted: string[] = [];
-    const networks = ['few', ...Array(22).fill('many'), 'few', ...Array(50).fill('reading')];
-    const exchanges = networks.map((network) => ({
-      permit: { network },
-      response: { writableNeedDrain: network !== 'reading', destroy: (): void => void aborted.push(network) },
-    }));
-    abortStalled(exchanges as OpenExchange[], limit);
-    expect(aborted).toEqual(['many', 'many']);
   });
 
   it('downloads slow down before it is exhausted', () => {

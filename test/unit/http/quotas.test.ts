@@ -1,7 +1,7 @@
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import type { Client } from '../../../node/http/admission/client.ts';
-import { Quotas } from '../../../node/http/admission/quotas.ts';
-import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
+import { DEFAULT_QUOTAS, Quotas } from '../../../node/http/admission/quotas.ts';
+import { CountingMetrics, StepClock, settled } from '../../support/step-clock.ts';
 
 it('Quotas delays a bounded number of rejections, and no other errors', async () => {
   const clock = new StepClock();
@@ -38,4 +38,61 @@ it('Quotas starts fetches more slowly than other requests', () => {
   const admit = () => quotas.admit({ prefixHash: 'busy' } as Client);
   for (let count = 0; count < 3; count += 1) void admit().beforeFetch();
   expect(admit().turn).toBeDefined();
+});
+
+describe('A network at its default quota', () => {
+  const farm = { prefixHash: 'farm' } as Client;
+
+  async function full() {
+    const clock = new StepClock();
+    const quotas = new Quotas(DEFAULT_QUOTAS, { clock, metrics: new CountingMetrics() });
+    const permits = Array.from({ length: DEFAULT_QUOTAS.requests }, () => quotas.admit(farm));
+    await clock.advance(2_000);
+    const ends: string[] = [];
+    const add = (name: string, kind?: 'write') => {
+      const permit = quotas.admit(farm, kind);
+      permit.turn?.then(
+        () => ends.push(name),
+        ({ code }) => ends.push(`${name} ${code}`),
+      );
+      return permit;
+    };
+    return { clock, quotas, permits, ends, add };
+  }
+
+  it('waits for free places in order, with a write first, and gets 429 after 30 s', async () => {
+    const { clock, permits, ends, add } = await full();
+    for (const name of ['first', 'second']) add(name);
+    add('order', 'write');
+    await clock.advance(29_000);
+    expect(ends).toEqual([]);
+    for (const permit of permits.slice(0, 2)) permit.release();
+    await clock.advance(1_000);
+    expect(ends).toEqual(['order', 'first', 'second HTTP_LIMITED']);
+  });
+
+  it('gives no place to a request whose client has left', async () => {
+    const { clock, permits, ends, add } = await full();
+    add('gone').release();
+    add('next');
+    permits[0]?.release();
+    await clock.advance(100);
+    expect(ends).toEqual(['gone', 'next']);
+  });
+
+  it('does not delay another network', async () => {
+    const { quotas, add } = await full();
+    add('waiting');
+    expect(quotas.admit({ prefixHash: 'other' } as Client).turn).toBeUndefined();
+  });
+
+  it('fetches all that it may have in flight, at its rate', async () => {
+    const { clock, permits } = await full();
+    let fetched = 0;
+    for (const permit of permits) void Promise.resolve(permit.beforeFetch()).then(() => fetched++);
+    await settled();
+    expect(fetched).toBe(DEFAULT_QUOTAS.misses);
+    await clock.advance(7_000);
+    expect(fetched).toBe(permits.length);
+  });
 });

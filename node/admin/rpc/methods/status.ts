@@ -20,7 +20,6 @@ import { auditsOf } from '../results/audits.ts';
 import type { CheckResults, CheckSource } from '../results/checks.ts';
 import { failingSitesOf, type Reported } from '../results/clients.ts';
 import { type DrainNeeds, drainStateOf } from '../results/drain-state.ts';
-import { retiredLimitRows } from '../results/limits.ts';
 import { prefetchUnsetOf } from '../results/prefetch.ts';
 import { hasProblems, printStatus, type Status, statusResult } from '../results/status.ts';
 import { type UnsharedNeeds, unsharedOf } from '../results/unshared.ts';
@@ -146,7 +145,7 @@ export const status = method({
       purges: { applied: store.purges.size, unacknowledged: notices.unacknowledged },
       audits: auditsOf(store),
       residentBytes: process.memoryUsage.rss(),
-      limits: [...(await metrics.limits()), ...retiredLimitRows()],
+      limits: await metrics.limits(),
       errors: [...errors],
     };
   },

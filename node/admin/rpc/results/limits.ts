@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { RETIRED_LIMITS } from '../../../../protocol/core/ports/limits.ts';
+import { isRetiredLimit } from '../../../../protocol/core/ports/limits.ts';
 import { bytes, span, table } from '../../../platform/terminal.ts';
 import { choice, count, number, text } from './fields.ts';
 
@@ -14,10 +14,7 @@ export const limitRow = v.object({
 });
 type LimitRow = v.InferOutput<typeof limitRow>;
 
-export const retiredLimitRows = (): LimitRow[] =>
-  Object.entries(RETIRED_LIMITS).map(([name, unit]) => ({ name, unit, max: 0, used: 0, rejected: 0 }));
-
-export const isInForce = ({ name }: LimitRow): boolean => !(name in RETIRED_LIMITS);
+export const isInForce = ({ name }: LimitRow): boolean => !isRetiredLimit(name);
 
 const FORMATS = { count: String, bytes, ms: span, 'per second': (value: number) => `${value}/s` };
 

@@ -216,7 +216,7 @@ export function printStatus(found: Status, isVerbose = false): string {
   const errors = found.errors.map(({ code, count: times }) => [code, times]);
   const rows = [...servedRows(found), ...identityRows(found), ...activityRows(found)];
   const isDetail = (name: string) => DETAILS.has(name) || (found.mode === 'alone' && CLUSTER_ROWS.has(name));
-  const limits = found.limits.filter(isVerbose ? isInForce : needsAttention);
+  const limits = found.limits.filter((row) => isInForce(row) && (isVerbose || needsAttention(row)));
   const heading = (text: string) => (found.cluster === null ? [''] : ['', printable(text)]);
   return [
     ...firstLines(found).map(printable),

@@ -104,6 +104,11 @@ export class Children {
     // The child has applied the quotas of its client.
     const client = { address: '', region, prefixHash: from, isFront: false, isExempt: true };
     const permit = quotas.admit(client);
+    // Without memory, refuse at once: the child has other sources, and need not wait for this one.
+    if (permit.turn) {
+      permit.release();
+      throw new PresageError('PEER_BUSY');
+    }
     const response = new ChildResponse(send, until, permit.signal, context.deps.clock);
     const exchange: Exchange = {
       ...admitted,

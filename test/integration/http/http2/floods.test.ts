@@ -21,7 +21,7 @@ import {
   SETTINGS,
   string,
 } from './raw-client.ts';
-import { IDLE_MS, Site } from './site.ts';
+import { FRONT, IDLE_MS, Site } from './site.ts';
 
 /** Repeats frames for the streams 3, 5 and so on. */
 const many = (frames: (id: number) => Buffer, length = 1_200) =>
@@ -147,6 +147,53 @@ describe('HTTP/2 floods', () => {
     await site.clock.advance(10_000);
     await client.closed;
     expect(String(client.of(GOAWAY)[0]?.payload)).toContain('head timeout');
+  });
+
+  it('begins no more misses than the client reads, and then serves the rest', async () => {
+    const { client, site } = await connectTo(new Site(2 ** 20));
+    await client
+      .send(
+        initialWindow(0),
+        many((id) => get(id, '/miss/250000'), 100),
+      )
+      .roundTrip();
+    await expect.poll(() => site.passed.length).toBe(16);
+    await client.roundTrip();
+    expect(site.passed).toHaveLength(16);
+    expect(await client.send(initialWindow(MAX), grant(0, 1e9)).outcome(201)).toBe('200');
+  });
+
+  it('begins one request on each further connection of a network that reads nothing', async () => {
+    const site = new Site(2 ** 20);
+    const passedAfter = async (address: string) => {
+      const { client } = await connectTo(site, GREETING, address);
+      await client
+        .send(
+          initialWindow(0),
+          many((id) => get(id, '/never'), 100),
+        )
+        .roundTrip();
+      await client.roundTrip();
+      return site.passed.splice(0).length;
+    };
+    for (let count = 0; count < 5; count += 1) await passedAfter('192.0.2.1');
+    expect([
+      await passedAfter('192.0.2.1'),
+      await passedAfter('198.51.100.1'),
+      await passedAfter(FRONT),
+    ]).toEqual([1, 16, 100]);
+  });
+
+  it('serves the requests behind long polls', async () => {
+    const { client, site } = await connectTo(new Site(2 ** 20));
+    await client
+      .send(
+        many((id) => get(id, '/never'), 16),
+        get(101, '/miss/1'),
+      )
+      .roundTrip();
+    await site.clock.advance(IDLE_MS / 4);
+    expect(await client.outcome(101)).toBe('200');
   });
 
   it('holds back the misses of a network that resets many, also on its other connections', async () => {

@@ -1,0 +1,36 @@
+import type { Lack, Memory } from '../../node/platform/memory.ts';
+
+const GIB = 2 ** 30;
+
+/** Memory whose level a test sets. */
+export class SetMemory implements Memory {
+  spareBytes = GIB;
+  isExhausted = false;
+  rejected = 0;
+  readonly limit = {
+    max: GIB,
+    reject: (times = 1) => {
+      this.rejected += times;
+    },
+    record: () => undefined,
+  };
+  readonly #sheds = [] as ((lack: Lack) => void)[];
+
+  /** Sets the level, and reports it as a measurement would. */
+  measure(level: 'ample' | 'short' | 'exhausted' | 'critical', lackingBytes = 1): void {
+    this.spareBytes = level === 'ample' ? GIB : 0;
+    this.isExhausted = level === 'exhausted' || level === 'critical';
+    const lack = {
+      exhaustedBytes: this.isExhausted ? lackingBytes : -1,
+      criticalBytes: level === 'critical' ? lackingBytes : -1,
+    };
+    if (level !== 'ample') for (const shed of this.#sheds) shed(lack);
+  }
+
+  readonly received = () => undefined;
+  readonly took = () => undefined;
+
+  onShort(shed: (lack: Lack) => void): void {
+    this.#sheds.push(shed);
+  }
+}
