@@ -144,7 +144,7 @@ describe('Metrics', () => {
     onTestFinished(() => {
       origin.handler = cacheable;
     });
-    socket.write(`GET /left HTTP/1.1\r\nhost: ${HOST}\r\ncache-control: no-store\r\n\r\n`);
+    socket.write(`GET /left HTTP/1.1\r\nhost: ${HOST}\r\n\r\n`);
     await expect.poll(() => readFileSync(join(plain.dataDir, 'access.log'), 'utf8')).toContain('/left');
     expect(await metric(plain, 'http_requests_total', '5xx')).toBe(0);
   });

@@ -181,7 +181,13 @@ export class Fills {
       // The client watches the fill that it has joined, which may be a refresh and never be late.
       void own.late.promise.then(fill.late.resolve);
     }
-    const first = await Promise.race([lock.take(), own.outcome.then(() => own)]);
+    const deserted = new Promise<void>((resolve) => own.waiters.deserted.addEventListener('abort', resolve));
+    const first = await Promise.race([lock.take(), own.outcome.then(() => own), deserted]);
+    if (!first) {
+      // The request ends with its client, or it would be logged with a response that nobody got.
+      discardIfUncacheable(own);
+      throw ABANDONED;
+    }
     const isUsable =
       first.result?.kind === 'streaming' ? first.result.isReusable : first.result?.kind === 'stored';
     if (first === own || !isUsable || carriesSession(request)) return { fill: own, leader: true };
@@ -190,7 +196,7 @@ export class Fills {
       const hasArrived = await Promise.race([first.result.body.arrived(), own.outcome.then(() => false)]);
       if (!hasArrived) return { fill: own, leader: true };
     }
-    void own.outcome.then((outcome) => outcome.kind === 'uncacheable' && outcome.response.body.destroy());
+    discardIfUncacheable(own);
     return this.move(requester, own, first);
   }
 
@@ -315,7 +321,6 @@ export class Fills {
     this.#all.set(fill.key16, [...this.#of(fill.key16), fill]);
     const { shared } = this;
     shared.add(fill.key16, 1);
-    void fill.outcome.then(({ kind }) => kind === 'uncacheable' && fill.waiters.unstorable());
     void fill.done.then((replica) => {
       shared.add(fill.key16, -1);
       fill.waiters.retain();
@@ -533,6 +538,11 @@ export class Fills {
       },
     );
   }
+}
+
+/** Closes a response that only the leader of its fill could have read. */
+function discardIfUncacheable(fill: Fill): void {
+  void fill.outcome.then((outcome) => outcome.kind === 'uncacheable' && outcome.response.body.destroy());
 }
 
 async function fetchedAhead(fill: Fill): Promise<FetchedAhead | undefined> {

@@ -85,12 +85,6 @@ export class Waiters implements Attendance {
     this.#isSent = true;
   }
 
-  /** Reports a response that only a client could use. */
-  unstorable(): void {
-    this.#isSent = false;
-    if (this.#place) this.#review();
-  }
-
   /** See `Requester.received`. */
   received(bytes: number): Promise<void> | undefined {
     return this.leader.received?.(bytes, this.#isShared);

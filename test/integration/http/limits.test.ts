@@ -245,7 +245,6 @@ describe.runIf(hasLoopbackNetwork())('Quotas', () => {
     expect(await get('/a', '127.0.1.2')).toMatchObject({ status: 429, retry: '1' });
     expect((await get('/b')).status).toBe(200);
     for (const socket of sockets) socket.resetAndDestroy();
-    for (const response of open) response.end();
     await eventually(async () => (await get('/a', HOSTILE)).status).toBe(200);
   });
 
