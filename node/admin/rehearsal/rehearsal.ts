@@ -227,7 +227,8 @@ class Run {
 
   #sceneOf(change: SiteChange, play: Play): Scene | undefined {
     const [old, next] = [treatmentOf(this.#before, play), treatmentOf(this.#after, play)];
-    if (isUnplayable(play, old)) this.#doubts.add(`some requests to ${change.old.id} cannot be replayed`);
+    if (play.derived === undefined && isUnplayable(play, old))
+      this.#doubts.add(`some requests to ${change.old.id} cannot be replayed`);
     if (old.site !== change.old) return undefined;
     return { play, change, old, next, isStorable: isShared(play, next, this.#deps.clock.now()) };
   }
