@@ -1,6 +1,6 @@
 import type { Admission, AdmissionVerdict, Arrived, Refusal } from './admission/admission.ts';
 import { type Admitted, type Exchange, takesHints } from './admission/exchange.ts';
-import { kindOf } from './admission/fetch-queue.ts';
+import { FLOODED, kindOf } from './admission/fetch-queue.ts';
 import type { Cache, Found } from './cache/cache.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { PendingLease } from './cache/lease-issuer.ts';
@@ -100,7 +100,7 @@ async function choose(parts: Parts, exchange: OpenExchange): Promise<Reply> {
   if (limited) return limited;
   if (takesHints(exchange)) await hints.send(exchange);
   if (exchange.bypass) {
-    await turnToFetch(parts, exchange);
+    await turnToFetch(parts, exchange)?.catch((error) => refuseTurn(parts, error));
     return proxy.forward(exchange);
   }
   return request.needsForwardAuth
@@ -131,7 +131,13 @@ async function lookUp(parts: Parts, exchange: Exchange): Promise<Found> {
     !found.reply &&
     !misses.isFilling(exchange.resolved) &&
     turnToFetch(parts, exchange, found.stale !== undefined);
-  if (turn) found = await turn.then(() => cache.lookUp(exchange));
+  if (turn) {
+    const failure = await turn.catch((error: unknown) => error);
+    if (failure && failure !== FLOODED) throw failure;
+    found = await cache.lookUp(exchange);
+    // The first of a crowd has got its turn in time, so the others need none.
+    if (failure && !found.reply && !misses.isFilling(exchange.resolved)) refuseTurn(parts, failure);
+  }
   return found.stale?.validity === 'unconfirmed' ? confirmations.resolve(exchange, found.stale) : found;
 }
 
@@ -142,6 +148,11 @@ const turnToFetch = (
   isStored = false,
 ): Promise<void> | undefined =>
   exchanges.quotas.fetches.turn(permit.network, isStored ? 'cached' : kindOf(request.method), permit.signal);
+
+function refuseTurn({ exchanges }: Parts, failure: unknown): never {
+  if (failure === FLOODED) exchanges.quotas.fetches.limit.reject();
+  throw failure;
+}
 
 /** Gives a reply all the bytes that its request wants: those of a file that has grown, and those of its slices. */
 async function completed({ misses, slices }: Parts, exchange: Exchange, chosen: Reply): Promise<Reply> {

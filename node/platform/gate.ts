@@ -22,7 +22,7 @@ export interface GateRules {
   /** Whether any waiter of this kind may enter now. */
   isOpen(kind: Kind): boolean;
   /** Whether one of this network may. By default, all may. */
-  hasRoom?(network: string): boolean;
+  hasRoom?(network: string, kind: Kind): boolean;
   /** Returns a promise if the rules know when to try again. */
   reopens?(): Promise<void> | undefined;
 }
@@ -63,7 +63,7 @@ export class Gate {
   isFree(network: string, kind: Kind): boolean {
     if (this.size > 0) this.#serve();
     const { isOpen, hasRoom } = this.#rules;
-    return this.waitingOf(network, kind) === 0 && isOpen(kind) && (hasRoom?.(network) ?? true);
+    return this.waitingOf(network, kind) === 0 && isOpen(kind) && (hasRoom?.(network, kind) ?? true);
   }
 
   /** Returns the number of networks that have waiters of a kind. */
@@ -121,7 +121,7 @@ export class Gate {
       if (lines.size === 0 || !this.#rules.isOpen(kind)) continue;
       for (const [network, line] of lines) {
         const [first] = line;
-        if (!first || this.#rules.hasRoom?.(network) === false) continue;
+        if (!first || this.#rules.hasRoom?.(network, kind) === false) continue;
         moveToEnd(this.#lines, kind, lines);
         moveToEnd(lines, network, line);
         const [waiter, leave] = first;

@@ -77,9 +77,9 @@ export class MemoryMonitor implements Memory {
   constructor(totalBytes: number | undefined, { clock, metrics }: Pick<World, 'clock' | 'metrics'>) {
     const max = totalBytes ?? machineBytes();
     const limit = declareLimit(metrics, 'memory.total', { max, used: () => process.memoryUsage.rss() });
-    const reject = (times?: number) => {
+    const reject = () => {
       this.#hasShed = true;
-      limit.reject(times);
+      limit.reject();
     };
     this.#countPause = limit.reject;
     this.limit = { ...limit, reject };

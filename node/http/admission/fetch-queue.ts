@@ -16,8 +16,8 @@ import { Turns } from './turns.ts';
 
 /** Fetches that begin in one turn: about 30 ms of work, and at least 100 a second. */
 const TURN_FETCHES = { least: 16, perMs: 0.1, most: 64 };
-/** Time between two fetches while only the reserve of open files is left, real ms. A burst would use that up. */
-const SPARING_MS = 10;
+/** Time between two fetches at that least rate, real ms. */
+export const SPARING_MS = 10;
 /** Length of the queue from which the processor counts as busy: several turns of work. */
 export const QUEUED_MAX = 4 * TURN_FETCHES.most;
 /** Longest wait for the processor, real ms: of a read in a flood, and of anything else that may be refused. */
@@ -49,15 +49,17 @@ export class FetchQueue {
   /** Start of the last fetch, monotonic ms. */
   #begunAt = Number.NEGATIVE_INFINITY;
 
-  /** `hasMemory` tells whether a further fetch fits while this many wait. Without `yieldTurn`, only that and open files make one wait. */
+  /** `hasMemory` tells whether a further read fits while this many wait. Without `yieldTurn`, only that and open files make one wait. */
   constructor({ clock, metrics, yieldTurn }: FetchQueueDeps, hasMemory: (waiting: number) => boolean) {
     const turns = yieldTurn && new Turns(clock, yieldTurn, TURN_FETCHES);
     this.#clock = clock;
     this.#turns = turns;
     this.limit = declareLimit(metrics, 'http.fetches', { max: PATIENCE_MS.flood });
+    // Keep to the least rate while only the reserve of files is left, which a burst would use up.
     const hasFile = () => clock.monotonic() - this.#begunAt >= SPARING_MS || !lacksFiles(metrics);
     this.#gate = new Gate(clock, {
-      isOpen: () => (turns?.hasCredit ?? true) && hasMemory(this.#gate.size) && hasFile(),
+      isOpen: (kind) =>
+        (turns?.hasCredit ?? true) && (kind === 'write' || hasMemory(this.#gate.size)) && hasFile(),
       reopens: () => turns?.take(0),
     });
   }
@@ -71,7 +73,7 @@ export class FetchQueue {
     this.limit.record(Math.min(this.limit.max, this.#clock.monotonic() - since));
   }
 
-  /** Returns a promise if a fetch must wait for its turn. It rejects with `FLOODED`, or the reason of the signal. */
+  /** Returns a promise if a fetch must wait for its turn. It rejects with the reason of the signal, or with `FLOODED`, which the caller counts. */
   turn(network: string, kind: Kind, signal: Signal): Promise<void> | undefined {
     signal.throwIfAborted();
     if (this.#gate.isFree(network, kind)) return this.#begin();
@@ -93,10 +95,7 @@ export class FetchQueue {
         this.recordWait(since);
         end();
       },
-      expire: () => {
-        this.limit.reject();
-        end(FLOODED);
-      },
+      expire: () => end(FLOODED),
     });
     signal.addEventListener('abort', abandon);
     Atomics.store(this.length, 0, this.#gate.size);

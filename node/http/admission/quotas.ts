@@ -35,8 +35,8 @@ const PATIENCE_MS = { usual: 30_000, lowered: 5_000 };
 const SMALL_BYTES = 64 * 1024;
 /** Bytes of large downloads in one turn of the event loop. They keep 25 MB/s. */
 const TURN_BYTES = { least: 64 * 1024, perMs: 25_000, most: 4 * 1024 * 1024 };
-/** Requests in flight that begin however short memory is. */
-const GUARANTEED = { perNetwork: 4, networks: 128 };
+/** Requests in flight that begin however short memory is. Writes have places of their own, because reads may last for hours. */
+const GUARANTEED = { perNetwork: 4, networks: 128, writes: 128 };
 /** Delay of a rejection, real ms, and the maximum number of delayed ones. */
 const REJECTION_MS = 500;
 const REJECTIONS_MAX = 2_048;
@@ -120,6 +120,7 @@ export class Quotas {
   readonly #gates: Readonly<Record<'limited' | 'exempt', Gate>>;
   #shared = OWN_QUOTAS;
   #total = 0;
+  #writes = 0;
   #rejections = 0;
 
   constructor(options: QuotaOptions, deps: QuotaDeps) {
@@ -138,11 +139,13 @@ export class Quotas {
       deps,
       (waiting) => !isExhausted() || this.#total - waiting <= GUARANTEED.networks * GUARANTEED.perNetwork,
     );
+    const isAffordable = (kind: Kind) =>
+      !isExhausted() || (kind === 'write' && this.#writes < GUARANTEED.writes);
     const gate = (max: number) =>
       new Gate(clock, {
-        isOpen: () => !isExhausted() || this.#inFlight.size < GUARANTEED.networks,
-        hasRoom: (network) =>
-          this.#inFlightOf(network) < Math.min(max, isExhausted() ? GUARANTEED.perNetwork : max),
+        isOpen: (kind) => isAffordable(kind) || this.#inFlight.size < GUARANTEED.networks,
+        hasRoom: (network, kind) =>
+          this.#inFlightOf(network) < (isAffordable(kind) ? max : Math.min(max, GUARANTEED.perNetwork)),
       });
     this.#gates = { limited: gate(options.requests), exempt: gate(Number.POSITIVE_INFINITY) };
     this.#startsPerSecond = Math.max(STARTS.perSecond, STARTS.perMiss * options.misses);
@@ -176,7 +179,7 @@ export class Quotas {
     let receivedBytes = 0;
     const begin = () => {
       isCounted = true;
-      this.#count(network, 1);
+      this.#count(network, kind, 1);
       return isExempt ? undefined : this.#turnOf(network);
     };
     const gate = this.#gates[isExempt ? 'exempt' : 'limited'];
@@ -204,7 +207,7 @@ export class Quotas {
       },
       abandon: () => signal.abort(ABANDONED),
       release: () => {
-        if (isCounted) this.#count(network, -1);
+        if (isCounted) this.#count(network, kind, -1);
         signal.abort(ABANDONED);
       },
     };
@@ -272,10 +275,11 @@ export class Quotas {
     return (this.#inFlight.get(network) ?? 0) + this.#shared.requests.elsewhere(network);
   }
 
-  #count(network: string, change: number): void {
+  #count(network: string, kind: Kind, change: number): void {
     this.#shared.requests.add(network, change);
     addCount(this.#inFlight, network, change);
     this.#total += change;
+    if (kind === 'write') this.#writes += change;
   }
 
   /** Takes tokens. If there are too few, returns a promise that resolves when they are earned or the client leaves. */

@@ -1,4 +1,5 @@
 import { Readable } from 'node:stream';
+import { totalLength } from '../../../protocol/core/total-length.ts';
 import type { Buffers } from './buffers.ts';
 import { DEFAULT_WINDOW } from './frames.ts';
 
@@ -47,6 +48,10 @@ export class RequestBody extends Readable {
     this.isComplete = isLast;
     if (this.#isWanted) this._read();
     return true;
+  }
+
+  get unreadBytes(): number {
+    return totalLength(this.#pieces);
   }
 
   override _read(): void {

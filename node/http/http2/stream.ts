@@ -26,6 +26,8 @@ export class Stream {
   /** Absent if the response is a prepared one. */
   writer: StreamWriter | undefined;
   isWrite = false;
+  /** Size of the request's headers. */
+  headBytes = 0;
   /** Memory of the unsent parts of the response, or what is reserved for them until its head is there. */
   heldBytes = 0;
   /** Unsent parts of the response. Header blocks and DATA may be larger than one frame. */

@@ -53,6 +53,8 @@ const IGNORED_MAX = 256;
  * urgency adds room for the largest hit, so that a style sheet does not wait for images. While memory is short, all is halved.
  */
 const HELD = { bytes: 1024 * 1024, stepBytes: PIECE_BYTES };
+/** Interval at which they look for room that other connections have left, real ms. */
+const RETRY_MS = 250;
 /** Number of checks for stalled responses within the idle timeout. */
 const STALL_CHECKS = 4;
 
@@ -100,17 +102,20 @@ export class Http2Streams {
   /** Requests that wait because of `HELD`, oldest first. */
   readonly #deferred = new Map<Stream, FastRequest>();
   #deferredCheck: NodeJS.Immediate | undefined;
+  #cancelRetry: (() => void) | undefined;
   /** Priorities that have arrived before their requests. */
   #earlyPriorities: BoundedMap<number, Priority> | undefined;
   /** Whether a proxy sends the requests of many people. One of them could then delay the others by claiming urgency. */
   #isShared: boolean | undefined;
   #heldBytes = 0;
+  /** Number of writes that have begun. */
+  #writes = 0;
   /** Number of consecutive checks before which no stream has sent anything. */
   #stalls = 0;
   #lastSeen = 0;
   #initialWindow = DEFAULT_WINDOW;
   readonly #network: string | undefined;
-  /** Whether the client is a trusted proxy. It cannot open more connections for the requests that wait for the origin. */
+  /** Whether the client is a trusted proxy. Its requests never wait, because one slow user would block all others. */
   readonly #isFront: boolean;
   readonly #owner: ResponseOwner = {
     reset: ({ id }) => this.#reset(id, ERROR.internal),
@@ -140,8 +145,9 @@ export class Http2Streams {
   get load(): Load {
     let bytes = 0;
     let hasWrite = false;
-    for (const { heldBytes, writer, body, isWrite } of this.#open.values()) {
-      bytes += Math.max(heldBytes, writer || body ? REQUEST_BYTES : WAITING_BYTES);
+    for (const { headBytes, heldBytes, writer, body, isWrite } of this.#open.values()) {
+      bytes +=
+        headBytes + (body?.unreadBytes ?? 0) + Math.max(heldBytes, writer ? REQUEST_BYTES : WAITING_BYTES);
       hasWrite ||= isWrite;
     }
     return { bytes, hasWrite };
@@ -262,6 +268,7 @@ export class Http2Streams {
   close(): void {
     for (const stream of this.#open.values()) this.#release(stream);
     this.#cancelCheck?.();
+    this.#cancelRetry?.();
   }
 
   /** Returns a stream unless it is closed. Throws a `ConnectionError` if it is idle. */
@@ -298,6 +305,7 @@ export class Http2Streams {
     const request: FastRequest = { method, url, rawHeaders, httpVersionMajor: 2 };
     const stream = this.#accept(id, flags, length);
     stream.isWrite = !SAFE_METHODS.has(method);
+    stream.headBytes = totalLength(rawHeaders);
     this.#isShared ??= this.#isFront || revealsProxy(request);
     const priority = this.#earlyPriorities?.get(id) ?? head.priority;
     if (priority) this.#prioritize(stream, priority);
@@ -328,7 +336,7 @@ export class Http2Streams {
     else {
       this.#deferred.set(stream, request);
       this.#serveDeferredSoon();
-      this.#deps.buffers.memory?.took(WAITING_BYTES + totalLength(request.rawHeaders));
+      this.#deps.buffers.memory?.took(WAITING_BYTES + stream.headBytes);
     }
   }
 
@@ -336,8 +344,8 @@ export class Http2Streams {
   #hasRoomFor({ priority, isOverdue, isWrite }: Stream): boolean {
     const { buffers } = this.#deps;
     // A client may read no body until it has all heads.
-    if (this.#heldBytes === 0 || buffers.freeBytes > 0) return true;
-    if (buffers.isHoggedBy(this.#network)) return false;
+    if (this.#heldBytes === 0 || buffers.freeBytes > 0 || this.#isFront) return true;
+    if (buffers.isHoggedBy(this.#network)) return isWrite && this.#writes === 0;
     const urgency = this.#host.sender.followsPriorities ? (isOverdue ? 0 : priority.urgency) : LEAST_URGENT;
     const steps = LEAST_URGENT - (isWrite ? 0 : urgency);
     return this.#heldBytes < (HELD.bytes + steps * HELD.stepBytes) / (buffers.isMemoryShort ? 2 : 1);
@@ -373,6 +381,9 @@ export class Http2Streams {
         this.#begin(stream, request);
       }
       this.#host.sender.flush();
+      this.#cancelRetry?.();
+      if (this.#deferred.size > 0)
+        this.#cancelRetry = this.#deps.clock.after(RETRY_MS, () => this.#serveDeferredSoon());
     } catch (error) {
       this.#host.failed(error);
     }
@@ -394,7 +405,8 @@ export class Http2Streams {
     const response = new Http2Response(stream, sender, request.method === 'HEAD', this.#owner);
     stream.writer = response;
     // Reserve room for the response. Otherwise, all 128 requests would begin before the first has any bytes.
-    if (!this.#isFront) this.#hold(stream, REQUEST_BYTES);
+    this.#hold(stream, REQUEST_BYTES);
+    if (stream.isWrite) this.#writes += 1;
     const start = () => {
       if (response.destroyed || socket.destroyed) return;
       if (stream.body && whoContinues(request) === 'pop') response.writeContinue();
@@ -442,6 +454,7 @@ export class Http2Streams {
   #release(stream: Stream): void {
     this.#open.delete(stream.id);
     this.#deferred.delete(stream);
+    if (stream.isWrite && stream.writer) this.#writes -= 1;
     this.#hold(stream, 0);
     this.#host.sender.discard(stream);
     stream.body?.destroy();

@@ -59,7 +59,8 @@ export class Acceptors {
 
   #create(options: Options, secure: boolean): Acceptor {
     // Nagle's algorithm would delay streamed responses by 40 ms.
-    const server = createServer({ noDelay: true });
+    // A connection that waits for memory must not be read.
+    const server = createServer({ noDelay: true, pauseOnConnect: true });
     const acceptor = { options, server, secure };
     server.on('connection', (socket) => {
       if (options.path !== undefined) setRemoteAddress(socket, LOCAL_ADDRESS);

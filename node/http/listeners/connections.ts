@@ -6,7 +6,7 @@ import { Gate } from '../../platform/gate.ts';
 import type { Lack, Memory } from '../../platform/memory.ts';
 import { lacksFiles } from '../../platform/open-files.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
-import type { ServedConnection } from '../messages/served-connection.ts';
+import { type ServedConnection, WAITING_BYTES } from '../messages/served-connection.ts';
 import { toShed } from './shedding.ts';
 
 /** Connections that are served however short memory is. Until it is exhausted, each network may have as many. */
@@ -21,6 +21,8 @@ const NETWORK_SHARE = 1 / 8;
 const PATIENCE_MS = 30_000;
 /** Time without traffic after which an idle connection makes room, real ms. Until then, a request may be on its way. */
 const QUIET_MS = 2_000;
+/** Time until the memory of a closed connection has been collected, and returned to the system, real ms. */
+const FREEING_MS = 1_000;
 
 export interface ConnectionsDeps extends Pick<World, 'clock' | 'metrics'> {
   readonly memory?: Memory | undefined;
@@ -36,11 +38,11 @@ export interface Connection {
   readonly client: string;
   /** Absent until the end of the TLS handshake. */
   readonly served: () => ServedConnection | undefined;
+  /** Set while the connection waits for memory. */
+  leave?: (() => boolean) | undefined;
 }
 
 interface Counted extends Connection {
-  /** Set while the connection waits for memory. */
-  leave?: (() => boolean) | undefined;
   /** Its traffic when memory was short, and since when that has not changed, monotonic ms. */
   seen?: { readonly bytes: number; readonly since: number };
 }
@@ -48,7 +50,7 @@ interface Counted extends Connection {
 /** Connections of one client, oldest first. */
 type Connected = Set<Counted>;
 
-export const isIdle = ({ served }: Connection): boolean => served()?.idle ?? true;
+export const isIdle = ({ served, leave }: Connection): boolean => !leave && (served()?.idle ?? true);
 
 /**
  * Open connections of all listeners, by client (a /24 or /48 network). Without memory, a new connection waits. At
@@ -63,6 +65,7 @@ export class Connections {
   #size = 0;
   /** The number of served connections for which there was memory. One that closes leaves its memory to a new one. */
   #fitting = GUARANTEED;
+  #freed = { at: 0, bytes: 0 };
 
   constructor(max: number, deps: ConnectionsDeps) {
     const { clock, metrics, memory } = deps;
@@ -124,7 +127,7 @@ export class Connections {
       if (!connection.socket.destroyed) this.#begin(serve);
     };
     memory?.limit.reject();
-    // A client that gives up resets its connection, and no later stage listens for that yet.
+    // No later stage listens for errors yet.
     connection.socket.on('error', () => undefined);
     connection.leave = this.#gate.wait({
       network: connection.client,
@@ -137,22 +140,36 @@ export class Connections {
 
   /** Frees memory: first that of idle connections, if others need it, and then that which `toShed` chooses. */
   #shed(memory: Memory, lack: Lack): void {
-    if (!memory.isExhausted && this.#gate.size === 0) return;
     const now = this.#deps.clock.monotonic();
-    for (const connection of this.all())
-      if (this.#servedCount > GUARANTEED && hasBeenQuiet(connection, now)) this.#close(connection);
-    if (!memory.isExhausted) return;
+    let wanted = Math.min(memory.isExhausted ? this.#size : this.#gate.size, this.#servedCount - GUARANTEED);
+    for (const connection of wanted > 0 ? this.all() : [])
+      if (hasBeenQuiet(connection, now) && wanted-- > 0) this.#close(connection);
+    if (memory.isExhausted) this.#cut(memory, lack, now);
+  }
+
+  #cut({ limit }: Memory, lack: Lack, now: number): void {
+    const ownBytes = this.#deps.memoryBytes ?? limit.max;
+    // Count what was cut lately, which no measurement shows yet. Critical memory cannot wait for that.
+    if (now >= this.#freed.at + FREEING_MS) this.#freed = { at: now, bytes: 0 };
+    const ownLack = (lack.exhaustedBytes * ownBytes) / limit.max - this.#freed.bytes;
+    const exhaustedBytes = Math.max(ownLack, lack.criticalBytes);
+    if (exhaustedBytes <= 0) return;
     const networks = [...this.#clients.values()].map((own) =>
-      [...own].flatMap((connection) => {
+      [...own].map((connection) => {
         const { bytes = 0, hasWrite = false } = connection.served()?.load ?? {};
-        return connection.leave ? [] : { connection, bytes: CONNECTION_BYTES + bytes, hasWrite };
+        return { connection, bytes: connection.leave ? WAITING_BYTES : CONNECTION_BYTES + bytes, hasWrite };
       }),
     );
-    const shed = toShed(networks, lack, NETWORK_SHARE * (this.#deps.memoryBytes ?? memory.limit.max));
-    if (shed.length === 0) return;
-    for (const { connection } of shed) this.#close(connection);
-    memory.limit.reject(shed.length);
-    this.#fitting = Math.max(GUARANTEED, Math.min(this.#fitting, this.#servedCount));
+    for (const { connection, bytes } of toShed(
+      networks,
+      { ...lack, exhaustedBytes },
+      NETWORK_SHARE * ownBytes,
+    )) {
+      this.#close(connection);
+      this.#freed.bytes += bytes;
+      this.#fitting = Math.max(GUARANTEED, Math.min(this.#fitting, this.#servedCount));
+      limit.reject();
+    }
   }
 
   #mostOfOneClient(): number {

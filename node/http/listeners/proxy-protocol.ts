@@ -100,7 +100,7 @@ function readHeader(socket: Socket, { refused }: ProxyDeps, done: () => void): v
     if (header.source) setRemoteAddress(socket, header.source);
     done();
   };
-  socket.on('data', receive).on('end', destroy).on('error', destroy);
+  socket.on('data', receive).on('end', destroy).on('error', destroy).resume();
 }
 
 interface SocketInternals extends Socket {

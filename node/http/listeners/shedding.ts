@@ -9,6 +9,8 @@ import type { Load } from '../messages/served-connection.ts';
 
 /** Connections that are never closed, because so few cannot be the cause of a lack of memory. */
 const TOLERATED = 16;
+/** Share of its allowance up to which the writes of a network go last. One open POST must not shield all else that it holds. */
+const WRITERS_SHARE = 1 / 16;
 
 /**
  * Returns the connections to close. `networks` lists those of each network, oldest first. While memory is only exhausted, a
@@ -28,7 +30,8 @@ export function toShed<Held extends Load>(
         return { held, upTo, isAllowed: upTo <= allowedBytes };
       });
   });
-  const isLast = ({ held, isAllowed }: (typeof ranked)[number]) => Number(isAllowed && held.hasWrite);
+  const isLast = ({ held, upTo }: (typeof ranked)[number]) =>
+    Number(held.hasWrite && upTo <= WRITERS_SHARE * allowedBytes);
   ranked.reverse().sort((a, b) => isLast(a) - isLast(b) || b.upTo - a.upTo);
   const shed: Held[] = [];
   let freed = 0;

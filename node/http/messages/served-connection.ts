@@ -3,7 +3,7 @@ import type { HttpRequest, HttpResponse } from './messages.ts';
 
 /** Assumed memory of a request that has begun, besides what it has written, bytes. No request is refused on this guess. */
 export const REQUEST_BYTES = 64 * 1024;
-/** The same for one that waits on its connection. */
+/** The same for a request or a connection that has not begun. */
 export const WAITING_BYTES = 2 * 1024;
 
 /** What the requests of a connection hold. */

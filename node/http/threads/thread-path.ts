@@ -1,10 +1,10 @@
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { SLICE_BYTES, type SlicedFile } from '../../../protocol/core/slices.ts';
-import { Gate, type Kind } from '../../platform/gate.ts';
+import type { Kind } from '../../platform/gate.ts';
 import type { SharedCounts } from '../../platform/shared-counts.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
 import type { Admitted } from '../admission/exchange.ts';
-import { type FetchQueue, FLOODED, kindOf, patienceOf, QUEUED_MAX } from '../admission/fetch-queue.ts';
+import { FLOODED, kindOf } from '../admission/fetch-queue.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Resolver } from '../admission/resolver.ts';
 import type { HitContext } from '../cache/context.ts';
@@ -21,13 +21,14 @@ import { waitOf } from '../waits.ts';
 import type { PassedUrls } from './passed-urls.ts';
 import type { Passes } from './passes.ts';
 import type { Relay } from './relay.ts';
+import type { RelayQueue } from './relay-queue.ts';
 import type { RequestLog } from './request-log.ts';
 import type { StoredHits } from './stored-hits.ts';
 
 // The part of `request-path.ts` that an HTTP thread runs. Only the main thread decides what is cached. A thread can:
 // - serve a hit from its own memory, or from the store (`stored-hits.ts`)
 // - *pass* a request directly to the origin, if a rule bypasses the cache or the URL is known to be uncacheable
-// - *relay* any other request to the main thread, and let it wait while that is busy (`admission/fetch-queue.ts`)
+// - *relay* any other request to the main thread, and let it wait while that is busy (`relay-queue.ts`)
 
 export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'exchanges' | 'delivery'> {
   readonly context: HitContext;
@@ -39,8 +40,7 @@ export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'excha
   readonly passes: Passes | undefined;
   readonly picker: Picker;
   readonly relay: Relay;
-  /** See `gateToMainThread`. */
-  readonly gate: Gate;
+  readonly queue: RelayQueue;
   readonly metrics: World['metrics'];
   readonly log: RequestLog;
 }
@@ -61,65 +61,46 @@ export function handleInThread(parts: ThreadParts, channel: ClientChannel): void
   // NTLM and Negotiate authenticate the whole connection, so it must get no more cache hits. Mark it even if this
   // thread has not admitted the request, because the main thread may do so.
   if (verdict?.kind !== 'admitted' && hasConnectionToken(message.rawHeaders)) markSignedIn(message.socket);
-  const tryItself = () => servesItself(parts, channel);
-  // While a miss waits, the crowd that it belongs to may fill the cache.
-  if (!tryItself()) relayInTurn(parts, channel, tryItself);
-}
-
-function admittedOf({ message, response }: ClientChannel): Admitted | undefined {
-  const verdict = message.received as AdmissionVerdict | undefined;
-  return verdict?.kind === 'admitted' && !response.destroyed ? verdict : undefined;
+  if (!servesItself(parts, channel)) relayInTurn(parts, channel, true);
 }
 
 /** Returns false if only the main thread can serve a request. */
 function servesItself(parts: ThreadParts, channel: ClientChannel): boolean {
-  const admitted = admittedOf(channel);
-  const serve = admitted && choose(parts, admitted, channel);
-  if (!serve || admitted.request.rate?.take()) return false;
-  void parts.exchanges.run(admitted, channel, serve, () => relayInTurn(parts, channel));
+  const verdict = channel.message.received as AdmissionVerdict | undefined;
+  if (verdict?.kind !== 'admitted' || channel.response.destroyed) return false;
+  const serve = choose(parts, verdict, channel);
+  if (!serve || verdict.request.rate?.take()) return false;
+  void parts.exchanges.run(verdict, channel, serve, () => relayInTurn(parts, channel));
   return true;
 }
 
-/** Returns the gate at which requests wait while the main thread has enough of them. Fetches also wait for its queue. */
-export const gateToMainThread = (clock: World['clock'], relay: Relay, fetches: FetchQueue): Gate =>
-  new Gate(clock, {
-    isOpen: (kind) => relay.backlog + (kind === 'cached' ? 0 : fetches.waiting) < QUEUED_MAX,
-  });
-
-/** Relays a request as soon as the main thread has room. If that takes a while, `instead` may serve it after all. */
-function relayInTurn(parts: ThreadParts, channel: ClientChannel, instead?: () => boolean): void {
-  const { context, exchanges, gate, relay } = parts;
+/** Relays a request as soon as the main thread has room. With `mayRetry`, this thread tries it once more after a wait. */
+function relayInTurn(parts: ThreadParts, channel: ClientChannel, mayRetry = false): void {
+  const { context, admission, resolver, exchanges, queue, relay } = parts;
   const { message, response } = channel;
-  if (response.destroyed) return;
-  const { clock, demand } = context.deps;
-  const admitted = admittedOf(channel);
-  const network = exchanges.clientOf(message).prefixHash;
-  const kind = admitted ? kindInThread(parts, admitted) : 'cached';
-  if (gate.isFree(network, kind)) {
+  if (queue.isClear || response.destroyed) {
     relay.forward(message, response);
     return;
   }
+  const { clock, demand } = context.deps;
   const [at, startedAt] = [demand.now(), clock.monotonic()];
-  const { fetches } = exchanges.quotas;
-  const leave = gate.wait({
-    network,
-    kind,
-    patienceMs: patienceOf(gate, kind),
-    enter() {
-      response.off('close', leave);
-      fetches.recordWait(startedAt);
-      if (!instead?.()) relay.forward(message, response);
+  const verdict =
+    (message.received as AdmissionVerdict | undefined) ?? admission.admit(message, message.socket);
+  const admitted = verdict.kind === 'admitted' ? verdict : undefined;
+  queue.add({
+    network: exchanges.clientOf(message).prefixHash,
+    kind: admitted ? kindInThread(parts, admitted) : 'cached',
+    response,
+    enter(hasWaited) {
+      // While a miss waits, the crowd that it belongs to may fill the cache. But the rules may change too.
+      const retries = mayRetry && hasWaited && admitted && resolver.isCurrent(admitted.resolved);
+      if (!retries || !servesItself(parts, channel)) relay.forward(message, response);
     },
     expire() {
-      response.off('close', leave);
-      // Another request has fetched the response meanwhile, or begun to.
-      if (!admitted || kindInThread(parts, admitted) === 'cached')
-        return relayInTurn(parts, channel, instead);
-      fetches.limit.reject();
-      void refuse(parts, admitted, channel, at, startedAt);
+      if (!admitted || kindInThread(parts, admitted) === 'cached') relayInTurn(parts, channel, mayRetry);
+      else void refuse(parts, admitted, channel, at, startedAt);
     },
   });
-  response.once('close', leave);
 }
 
 /** Tells whether a request would begin a fetch. The crowd that joins a fill costs little, also during a flood. */
@@ -130,12 +111,13 @@ function kindInThread({ hits, fills }: ThreadParts, { request, resolved, action,
 }
 
 async function refuse(
-  { delivery, metrics, log }: ThreadParts,
+  { exchanges, delivery, metrics, log }: ThreadParts,
   admitted: Admitted,
   channel: ClientChannel,
   at: number,
   startedAt: number,
 ): Promise<void> {
+  exchanges.quotas.fetches.limit.reject();
   metrics.count('edge_refused_total', { code: FLOODED.code });
   const sent = await delivery.refuse(FLOODED, channel, undefined, admitted.request);
   const source = { kind: 'none', error: FLOODED.code } as const;

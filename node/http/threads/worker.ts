@@ -37,11 +37,12 @@ import type { LinkEnd } from './link.ts';
 import { PassedUrls } from './passed-urls.ts';
 import { Passes } from './passes.ts';
 import { Relay } from './relay.ts';
+import { RelayQueue } from './relay-queue.ts';
 import { RequestLog, type RequestLogRow, type SliceLogRow } from './request-log.ts';
 import { clockOffsetMs, type QuotaTables, sharedQuotas } from './shared-quotas.ts';
 import { StoredHits } from './stored-hits.ts';
 import { CopyLookup, type Kept, ThreadCache } from './thread-cache.ts';
-import { gateToMainThread, handleInThread, type ThreadParts } from './thread-path.ts';
+import { handleInThread, type ThreadParts } from './thread-path.ts';
 
 /** Least interval at which files are closed that nobody reads, real ms. One that was evicted takes space until then. */
 const CLOSE_MS = 1_000;
@@ -180,7 +181,7 @@ export class HttpWorker {
         new Passes(data, data.origin, countsOf(quotas.fetches, number), { clock, log, metrics: counts }),
       delivery,
       relay,
-      gate: gateToMainThread(clock, relay, exchanges.quotas.fetches),
+      queue: new RelayQueue(clock, relay, exchanges.quotas.fetches, data.connections.rows.length),
       metrics,
       log: requests,
     };

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { inLanes } from '../bystander/browsers.ts';
 import { Client, type Ports } from './client.ts';
 import type { Contender, Peak } from './contenders.ts';
@@ -24,6 +24,8 @@ export interface Played extends Peak {
 
 /** The numbers of the files and networks of a group begin at a multiple of these. */
 const STRIDE = { files: 1_000_000, networks: 8_192 };
+
+const BEGUN_PER_TURN = 16;
 
 const addressOf = (network: number, host: number): string =>
   `127.${16 + (network >> 8)}.${network & 255}.${1 + (host % 250)}`;
@@ -53,6 +55,12 @@ async function warm(group: Group, index: number, caches: readonly Ports[]): Prom
 async function visit(groups: readonly Group[], caches: readonly Ports[], limitSeconds: number) {
   const failures: Failure[] = [];
   const clients: Client[] = [];
+  // Begin only a few connections in each turn. Otherwise, this process would stall in the middle of their handshakes.
+  let [turn, begun] = [Promise.resolve(), 0];
+  const nextTurn = () => {
+    if (++begun % BEGUN_PER_TURN === 0) turn = turn.then(() => setImmediate());
+    return turn;
+  };
   const run = async (group: Group, index: number, number: number) => {
     const { networks, arrival, atOnce } = group;
     const address = addressOf(STRIDE.networks * index + (number % networks), Math.floor(number / networks));
@@ -65,7 +73,11 @@ async function visit(groups: readonly Group[], caches: readonly Ports[], limitSe
       const what = await client.fetch(paths.shift() ?? '');
       if (what) failures.push({ what, waitedMs: performance.now() - startedAt });
     };
-    await inLanes(atOnce, () => paths.length > 0, next);
+    const lane = async () => {
+      await nextTurn();
+      while (paths.length > 0) await next();
+    };
+    await Promise.all(Array.from({ length: atOnce }, lane));
   };
   const leave = () => {
     for (const client of clients) client.close();

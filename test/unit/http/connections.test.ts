@@ -150,6 +150,8 @@ describe('Connections with little memory', () => {
     memory.measure('short');
     expect(states(first)).not.toContain(true);
     memory.measure('exhausted', 10 * 2 ** 20);
+    // The measurement lags behind, and must not cause a second cut.
+    memory.measure('exhausted', 10 * 2 ** 20);
     expect([states(first).indexOf(true), memory.rejected]).toEqual([490, 10]);
   });
 });

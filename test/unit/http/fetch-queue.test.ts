@@ -73,7 +73,7 @@ describe('FetchQueue', () => {
     expect(begun).toContain(`visitor ${own}`);
   });
 
-  it('refuses writes last, and revalidations never', async () => {
+  it('refuses neither writes nor revalidations for lack of memory', async () => {
     hasMemory = false;
     for (let network = 0; network < 256; network += 1) offer(1, `${network}`);
     for (const kind of ['cached', 'write', 'read'] as const) offer(1, 'visitor', kind);
@@ -82,7 +82,13 @@ describe('FetchQueue', () => {
     await clock.advance(30_000);
     hasMemory = true;
     await clock.advance(TURN_MS);
-    expect([refused.length, begun]).toEqual([258, ['visitor cached']]);
+    expect([refused.length, begun]).toEqual([257, ['visitor write', 'visitor cached']]);
+  });
+
+  it('refuses a write only after 30 s, also in a flood of writes', async () => {
+    for (let network = 0; network < 3_100; network += 1) offer(1, `${network}`, 'write');
+    await clock.advance(31_000);
+    expect(new Set(refused)).toEqual(new Set([30_000]));
   });
 
   it('spends no turn on a client that has left', async () => {

@@ -58,6 +58,13 @@ describe('When memory runs short', () => {
     ]);
   });
 
+  it('a write begins although reads have all places', () => {
+    const { admit, quotas } = start('exhausted');
+    for (let at = 0; at < 131; at++) admit(at < 4 ? 0 : at);
+    const turns = [0, 1_000].map((network) => quotas.admit(clientOf(network, true), 'write').turn);
+    expect(turns).toEqual([undefined, undefined]);
+  });
+
   it('a request begins once there is some again, and is refused after 30 s without', async () => {
     const { admit, clock, memory } = start('exhausted');
     for (let network = 0; network < 128; network++) admit(network);

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { toShed } from '../../../node/http/listeners/shedding.ts';
 
-const ALLOWED_BYTES = 100;
+const ALLOWED_BYTES = 200;
 
 /** A network with connections of 10 bytes each. */
 const network = (name: string, count: number, hasWrite = false) =>
@@ -25,10 +25,13 @@ describe('toShed', () => {
   });
 
   it('closes the reads of a network before its writes', () => {
-    expect(shed([[...network('read', 6), ...network('write', 6, true)]], 1e6)).toEqual(['read 5', 'read 4']);
+    expect(shed([[...network('read', 11), ...network('write', 11, true)]], 1e6)).toEqual([
+      'read 10',
+      'read 9',
+    ]);
   });
 
-  it('closes the writes of a flood before the reads of others', () => {
+  it('closes the writes of a large network before the reads of small ones', () => {
     expect(shed([...browsers(30), network('flood', 12, true)], 1e6, 20)).toEqual(['flood 11', 'flood 10']);
   });
 

@@ -184,6 +184,23 @@ describe('HTTP/2 floods', () => {
     ]).toEqual([1, 16, 100]);
   });
 
+  it('serves a write in a network that holds too much, and a read once its neighbors have left', async () => {
+    const site = new Site(2 ** 20);
+    const neighbors = [];
+    while (neighbors.length < 5) {
+      const { client } = await connectTo(site, GREETING, '192.0.2.1');
+      await client.send(many((id) => get(id, '/never'), 16)).roundTrip();
+      neighbors.push(client);
+    }
+    const { client } = await connectTo(site, GREETING, '192.0.2.2');
+    client.send(get(1, '/never'), get(3, '/hit'), post(5), frame(DATA, 1, 5));
+    expect([await client.outcome(5), client.of(HEADERS, 3)]).toEqual(['200', []]);
+    for (const neighbor of neighbors) neighbor.socket.destroy();
+    await expect.poll(() => site.open).toBe(1);
+    await site.clock.advance(250);
+    expect(await client.outcome(3)).toBe('200');
+  });
+
   it('serves the requests behind long polls', async () => {
     const { client, site } = await connectTo(new Site(2 ** 20));
     await client
