@@ -2,7 +2,7 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { SlotClaim } from '../../platform/fair-queue.ts';
 import { ABANDONED, type Requester } from '../admission/quotas.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';
-import type { Attendance } from '../origins/origin.ts';
+import type { Attendance } from '../messages/origin-call.ts';
 import type { Streaming } from './fill.ts';
 import { EAGER_BYTES_MAX, WINDOW_BYTES } from './streaming-body.ts';
 

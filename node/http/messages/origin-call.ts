@@ -17,6 +17,14 @@ export interface OriginCall {
   readonly signIn?: SignIn | undefined;
 }
 
+/** The clients of a request that may go on without them. */
+export interface Attendance {
+  /** Aborts when all have left before the response head. */
+  readonly deserted: Signal;
+  /** Called when the request is written to a connection. */
+  sent(): void;
+}
+
 /** A connection that has switched to another protocol. */
 export interface Tunnel {
   readonly socket: Socket;

@@ -5,21 +5,13 @@ import type { SlotClaim } from '../../platform/fair-queue.ts';
 import type { SharedCounts } from '../../platform/shared-counts.ts';
 import type { Signal } from '../messages/cancellation.ts';
 import type { OriginBody } from '../messages/origin-body.ts';
-import type { Tunnel } from '../messages/origin-call.ts';
+import type { Attendance, Tunnel } from '../messages/origin-call.ts';
 import type { SignIn } from '../messages/sign-in.ts';
 import type { Fields } from '../semantics/fields.ts';
 import type { OriginOptions } from './options.ts';
 
 /** The network of background requests, such as prefetches and refreshes. */
 export const OWN_NETWORK = 'self';
-
-/** The clients of a request that may go on without them. */
-export interface Attendance {
-  /** Aborts when all have left before the response head. */
-  readonly deserted: Signal;
-  /** Called when the request is written to a connection. */
-  sent(): void;
-}
 
 export interface OriginRequest {
   readonly site: Site;

@@ -3,7 +3,6 @@ import { attempt } from '../../../protocol/core/attempt.ts';
 import { memoized } from '../../../protocol/core/memoized.ts';
 import { Directives } from './directives.ts';
 import { type Fields, firstOf, linesOf, membersOf } from './fields.ts';
-import { lifetimeByExpires } from './freshness.ts';
 
 /** Directives whose value is a number of seconds. */
 const SECONDS = new Set(['max-age', 's-maxage', 'stale-while-revalidate', 'stale-if-error']);
@@ -42,18 +41,17 @@ export function cacheControlOf(headers: Fields): CacheControl {
 /**
  * Whether Cache-Control itself gives shared caches a lifetime, and says that the response is for all. A targeted field
  * cannot say that of the response to a token, because a web server may add it to all responses. For the same reason, no
- * single line may state a lifetime of zero, even if another one overrides it. `now`, Unix ms, replaces a missing Date.
+ * single line may state a lifetime of zero, even if another one overrides it.
  */
-export function isDeclaredPublic(headers: Fields, now: number): boolean {
+export function isDeclaredPublic(headers: Fields): boolean {
   const directives = directivesIn(linesOf(headers, 'cache-control').join(', '));
   const seconds =
     directives.seconds('s-maxage') ?? (directives.has('public') && directives.seconds('max-age'));
   const isProhibited =
     directives.has('no-store') || directives.unqualified('no-cache') || directives.unqualified('private');
   if (typeof seconds !== 'number' || seconds === 0 || isProhibited) return false;
-  return (
-    lifetimeByExpires(headers, now) !== 0 &&
-    !headers.some(([name, value]) => OTHER_CACHE_CONTROL.test(name) && directivesIn(value).lifetime === 0)
+  return !headers.some(
+    ([name, value]) => OTHER_CACHE_CONTROL.test(name) && directivesIn(value).lifetime === 0,
   );
 }
 

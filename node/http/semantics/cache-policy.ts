@@ -9,6 +9,7 @@ import {
   explicitLifetime,
   type Heuristic,
   heuristicLifetime,
+  lifetimeByExpires,
   type StaleLimits,
   staleLimits,
 } from './freshness.ts';
@@ -166,7 +167,8 @@ export function cachePolicyOf(response: ResponseHead, given: PolicySettings, now
     hasRuledIfError: rule.staleIfError !== undefined,
     names: names === '*' ? [] : names,
     omit: rule.sharesCookies && !ignoresCookie ? named : [...named, 'set-cookie'],
-    allowsAuthorization: isPublic && hasLifetime && isDeclaredPublic(headers, now),
+    allowsAuthorization:
+      isPublic && hasLifetime && isDeclaredPublic(headers) && lifetimeByExpires(headers, now) !== 0,
     refusal,
   };
 }

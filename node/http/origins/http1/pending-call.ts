@@ -2,10 +2,9 @@ import { Readable } from 'node:stream';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import { SAFE_METHODS } from '../../messages/messages.ts';
 import { WholeBody } from '../../messages/origin-body.ts';
-import type { OriginCall, RawResponse, Tunnel } from '../../messages/origin-call.ts';
+import type { Attendance, OriginCall, RawResponse, Tunnel } from '../../messages/origin-call.ts';
 import { ownCopy, pooledCopy } from '../../messages/piece-pool.ts';
 import { forEachLine } from '../../semantics/fields.ts';
-import type { Attendance } from '../origin.ts';
 import type { ParsedResponseHead } from './response-head.ts';
 
 /** Shared reason for aborts, which saves a stack trace for each. */
