@@ -104,8 +104,8 @@ export async function startNginx(
   open_file_cache max=10000;
   upstream origin { ${upstreams.join(' ')} keepalive 128; keepalive_requests 1000000000; }
   server {
-    listen 127.0.0.1:${port};
-    listen 127.0.0.1:${securePort} ssl http2;
+    listen 127.0.0.1:${port} backlog=4096;
+    listen 127.0.0.1:${securePort} ssl http2 backlog=4096;
     keepalive_requests 1000000000;
     ssl_protocols TLSv1.2 TLSv1.3;
     ssl_certificate ${certificate};

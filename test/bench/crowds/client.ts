@@ -13,7 +13,12 @@ const COOKIES = { analytics: '_ga=GA1.1.', session: 'session=' };
 const ORDER = Buffer.alloc(1_000, 'order');
 /** The windows of Chromium. */
 const WINDOWS = { stream: 6 * 1024 * 1024, connection: 15 * 1024 * 1024 };
-const secureContext = createSecureContext({ ciphers: 'TLS_AES_128_GCM_SHA256', minVersion: 'TLSv1.3' });
+/** The cheapest handshake, so that one process can play thousands of clients. */
+const secureContext = createSecureContext({
+  ciphers: 'TLS_AES_128_GCM_SHA256',
+  minVersion: 'TLSv1.3',
+  ecdhCurve: 'X25519',
+});
 
 export interface Ports {
   readonly plain: number;

@@ -43,7 +43,7 @@ export interface Crowd {
 const BUDGET = {
   requests: 12_000,
   connections: 6_000,
-  bytes: 750 * MB,
+  bytes: 500 * MB,
   clientSeconds: 10,
   originSeconds: 20,
 };
