@@ -154,8 +154,10 @@ export class Connections {
     const ownLack = (lack.exhaustedBytes * ownBytes) / limit.max - this.#freed.bytes;
     const exhaustedBytes = Math.max(ownLack, lack.criticalBytes);
     if (exhaustedBytes <= 0) return;
+    // Spare those that wait, as long as possible: hundreds of them hold no more than a few others.
+    const isWorthCutting = ({ leave }: Counted) => !leave || lack.criticalBytes > 0;
     const networks = [...this.#clients.values()].map((own) =>
-      [...own].map((connection) => {
+      [...own].filter(isWorthCutting).map((connection) => {
         const { bytes = 0, hasWrite = false } = connection.served()?.load ?? {};
         return { connection, bytes: connection.leave ? WAITING_BYTES : CONNECTION_BYTES + bytes, hasWrite };
       }),

@@ -145,6 +145,16 @@ describe('Connections with little memory', () => {
     expect(states(first)).toEqual([false, ...Array(44).fill(true), ...Array(255).fill(false)]);
   });
 
+  it('closes waiting connections of a large network only once memory is critical', () => {
+    const { connections, memory, first } = start(Array(300).fill('192.0.2.1!'));
+    memory.measure('short');
+    const waiting = open(connections, Array(100).fill('192.0.2.1!'));
+    memory.measure('exhausted', 2 ** 20);
+    expect([states(first).indexOf(true), states(waiting).indexOf(true)]).toEqual([299, -1]);
+    memory.measure('critical', 2 ** 20);
+    expect(states(waiting)).not.toContain(false);
+  });
+
   it('cuts the network that holds most only once memory is exhausted', () => {
     const { memory, first } = start([...spread(300), ...Array(200).fill('192.0.2.1!')]);
     memory.measure('short');
