@@ -3,8 +3,8 @@ import type { SlotClaim } from '../../platform/fair-queue.ts';
 import { ABANDONED, type Requester } from '../admission/quotas.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';
 import type { Attendance } from '../messages/origin-call.ts';
-import type { Streaming } from './fill.ts';
-import { EAGER_BYTES_MAX, WINDOW_BYTES } from './streaming-body.ts';
+import type { End } from './endless.ts';
+import { EAGER_BYTES_MAX, type StreamingBody, WINDOW_BYTES } from './streaming-body.ts';
 
 /** Time for a small body to arrive after its last client has left, real ms. Cancelling it costs a connection. */
 const GRACE_MS = 500;
@@ -12,7 +12,10 @@ const GRACE_MS = 500;
 const UNATTENDED_MS = 60_000;
 
 /** The body of a fill, from its head on. */
-interface Arriving extends Pick<Streaming, 'body' | 'length' | 'end'> {
+interface Arriving {
+  readonly body: StreamingBody;
+  readonly length: number | undefined;
+  readonly end: End;
   /** Size up to which it is worth finishing without a client, bytes. */
   readonly worthBytes: number;
   /** Monotonic ms. */
@@ -74,7 +77,7 @@ export class Waiters implements Attendance {
   }
 
   /** Reports that the response head has arrived. */
-  streaming(arriving: Pick<Streaming, 'body' | 'length' | 'end'>): void {
+  streaming(arriving: Pick<Arriving, 'body' | 'length' | 'end'>): void {
     // A response that has outlasted its clients is expensive, and would probably outlast the next ones too.
     const worthBytes = this.deserted.aborted ? EAGER_BYTES_MAX : WINDOW_BYTES;
     this.#arriving = { ...arriving, worthBytes, since: this.#clock.monotonic() };
