@@ -4,7 +4,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { connectTo } from './fixture.ts';
-import { cancel, DATA, frame, post, WINDOW_UPDATE } from './raw-client.ts';
+import { cancel, DATA, frame, grant, initialWindow, MAX, post, WINDOW_UPDATE } from './raw-client.ts';
 import { Site } from './site.ts';
 
 const MIB = 2 ** 20;
@@ -50,6 +50,8 @@ describe('node:http2', () => {
 
 it('gives uploads large windows within a budget, and gets that back', async () => {
   const { client } = await connectTo(new Site(16 * 4 * MIB));
+  // Unread echoes would take from the same budget.
+  client.send(initialWindow(MAX), grant(0, 1e9));
   /** Sends 512 KiB, and returns the window that is then open. */
   async function upload(id: number): Promise<number> {
     client.send(post(id));
