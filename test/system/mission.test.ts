@@ -65,8 +65,9 @@ describe('A cluster with default settings', () => {
     const busiest = async () =>
       (await third.rpc<Result<'forecast'>>('forecast', { resource: `${HOST}/popular` })).regions[0];
     // An epoch counts a summary that arrives while it forecasts, but only the next one forecasts from it.
-    await expect.poll(busiest, { timeout: SIX_EPOCHS_MS }).toMatchObject({ region: 'r0' });
-    expect((await busiest())?.mean[0]).toBeGreaterThan(0);
+    await expect
+      .poll(busiest, { timeout: SIX_EPOCHS_MS })
+      .toSatisfy((row) => row?.region === 'r0' && Number(row.mean[0]) > 0);
   });
 
   it('agrees on one decision that has the proposals of all PoPs', async () => {

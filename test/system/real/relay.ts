@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { freePort } from '../../support/ports.ts';
 import type { Stage } from './stage.ts';
 import { type SeenRequest, Tap } from './tap.ts';
 
@@ -37,7 +38,8 @@ export class Relay {
 
   static async start(stage: Stage, route: Route, address = '127.0.0.1'): Promise<Relay> {
     const relay = new Relay(route);
-    await once(relay.#server.listen(0, address), 'listening');
+    // Avoid ephemeral ports. One may have been that of a PoP in another test, whose peers still probe it.
+    await once(relay.#server.listen(await freePort(address), address), 'listening');
     stage.defer(() => {
       relay.#server.close();
       relay.cut();
