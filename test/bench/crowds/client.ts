@@ -3,6 +3,7 @@ import { Agent, request as requestHttp1 } from 'node:http';
 import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2';
 import { connect, type Socket } from 'node:net';
 import { Duplex, type Readable } from 'node:stream';
+import { finished } from 'node:stream/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectTls, createSecureContext } from 'node:tls';
 import { HOST } from '../typical/traffic.ts';
@@ -185,6 +186,7 @@ export class Client {
 
 /** Returns the status, with the code that Presage gives its errors. */
 async function refusalOf(status: number | undefined, body: Readable): Promise<string> {
-  const text = Buffer.concat(await body.toArray()).toString();
+  let text = '';
+  await finished(body.on('data', (piece) => (text += piece))).catch(() => undefined);
   return [status, /\b[A-Z]+_[A-Z_]+\b/.exec(text)?.[0]].filter(Boolean).join(' ');
 }
