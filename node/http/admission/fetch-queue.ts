@@ -24,8 +24,8 @@ export const QUEUED_MAX = 4 * TURN_FETCHES.most;
 const PATIENCE_MS = { flood: 10_000, usual: 30_000 };
 
 /**
- * Returns how long a newcomer may wait at a gate for the processor, real ms. While only a few networks wait, a refusal would
- * help nobody: they delay a further one by only a few turns, however long their own lines are.
+ * Returns how long a new request may wait for the processor, real ms. Reads get the short wait only if many networks wait.
+ * Networks take turns, so the long lines of a few barely delay another network, and refusing them would gain nothing.
  */
 export function patienceOf(gate: Gate, kind: Kind): number {
   if (kind === 'cached') return Number.POSITIVE_INFINITY;

@@ -108,7 +108,7 @@ export class Waiters implements Attendance {
     this.#review();
   }
 
-  /** Cancels a fill that nobody needs, or lets it go on without a client. */
+  /** Cancels a fill that has no waiter left, or lets it go on without a client. */
   #review(): void {
     this.#leavePlace();
     if (this.#isNeeded() || this.#cancellation.aborted) return;

@@ -2,7 +2,7 @@ import { addCount } from '../../../protocol/core/maps.ts';
 import type { Limit } from '../../../protocol/core/ports/metrics.ts';
 import type { Memory } from '../../platform/memory.ts';
 
-/** What one network may hold in any case, bytes: enough for a few browsers. */
+/** Memory that one network may always hold, bytes: enough for a few browsers. */
 const NETWORK_BYTES_MIN = 4 * 1024 * 1024;
 
 /**

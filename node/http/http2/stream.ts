@@ -28,7 +28,7 @@ export class Stream {
   isWrite = false;
   /** Size of the request's headers. */
   headBytes = 0;
-  /** Memory of the unsent parts of the response, or what is reserved for them until its head is there. */
+  /** Memory of the unsent parts of the response, bytes. Until the response has a head, it is a reservation. */
   heldBytes = 0;
   /** Unsent parts of the response. Header blocks and DATA may be larger than one frame. */
   readonly queue: QueuedFrame[] = [];

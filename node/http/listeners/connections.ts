@@ -149,7 +149,7 @@ export class Connections {
 
   #cut({ limit }: Memory, lack: Lack, now: number): void {
     const ownBytes = this.#deps.memoryBytes ?? limit.max;
-    // Count what was cut lately, which no measurement shows yet. Critical memory cannot wait for that.
+    // Subtract recent cuts, which the measurement does not show yet, so that one lack is cut only once. A critical one is cut in full.
     if (now >= this.#freed.at + FREEING_MS) this.#freed = { at: now, bytes: 0 };
     const ownLack = (lack.exhaustedBytes * ownBytes) / limit.max - this.#freed.bytes;
     const exhaustedBytes = Math.max(ownLack, lack.criticalBytes);

@@ -4,7 +4,7 @@ import type { Load } from '../messages/served-connection.ts';
 // Making new requests wait frees nothing that earlier ones hold. If memory runs out nevertheless, connections must close.
 //
 // One network has opened 2,000 connections and reads nothing, beside 300 slow browsers. Once memory is exhausted, that network
-// loses as much as is lacking, and nobody else loses anything. Only if memory still grows do the browsers lose connections, the
+// loses as much as is lacking, and no other network loses any. Only if memory still grows do the browsers lose connections, the
 // largest first. Within a network, and among small ones, connections with a write go last.
 
 /** Connections that are never closed, because so few cannot be the cause of a lack of memory. */
