@@ -8,7 +8,7 @@ import {
   ANNOUNCEMENTS_MAX,
   type Announcement,
 } from '../../protocol/demand/announcement.ts';
-import type { ReportedDemand } from '../../protocol/placement/replica-utility.ts';
+import type { AnnouncedFile } from '../../protocol/placement/replica-utility.ts';
 import { ANNOUNCED_S } from '../../protocol/placement/utility.ts';
 import type { Name, Names } from '../../protocol/sites/resources.ts';
 import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
@@ -47,7 +47,7 @@ export interface AnnouncerDeps {
   /** Receives the announcements of this PoP whose demand is about to begin. */
   due(own: readonly Announcement[]): void;
   /** Receives all announcements that concern this PoP now. */
-  announced(announced: readonly (ReportedDemand & { readonly start: number })[]): void;
+  announced(announced: readonly AnnouncedFile[]): void;
 }
 
 /** How long before and after its start an announcement has effect, demand ms. */

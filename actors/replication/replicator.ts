@@ -8,6 +8,7 @@ import { fileOfHead } from '../../protocol/core/slices.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 import type { Observation } from '../../protocol/demand/window.ts';
 import type {
+  AnnouncedFile,
   Forecast,
   Part,
   ReplicationRequest,
@@ -44,11 +45,8 @@ export type ReplicatorMessage =
   | { readonly type: 'summary'; readonly summary: Summary }
   /** The forecast on which the PoPs agreed, for this PoP. */
   | { readonly type: 'forecast'; readonly forecasts: readonly Forecast[]; readonly horizonMs: number }
-  /** All announcements that concern this PoP now; `start` is in demand time, ms. */
-  | {
-      readonly type: 'announced';
-      readonly announced: readonly (ReportedDemand & { readonly start: number })[];
-    }
+  /** All announcements that concern this PoP now. */
+  | { readonly type: 'announced'; readonly announced: readonly AnnouncedFile[] }
   /** Indexes have listed new files; they are in `utility.families`. */
   | { readonly type: 'published' }
   /** Another PoP reports a burst. */

@@ -15,6 +15,7 @@ import { type FetchSource, fetchMs, sourceOfMiss } from './miss-cost.ts';
 import { RATES, type RateSums, weightsOf } from './rate-weights.ts';
 import { ReplicaWarming, type WarmOrder } from './replica-warming.ts';
 import {
+  FILM_STARTS,
   type PartKind,
   REPLICATION_KINDS,
   type ReplicationCounts,
@@ -107,6 +108,16 @@ export interface ReportedDemand {
   readonly requests: number;
 }
 
+/** A file for which demand was announced. */
+export interface AnnouncedFile extends ReportedDemand {
+  /** When demand begins, ms. */
+  readonly start: number;
+  /** Whether an announced playlist names it. */
+  readonly isPart?: boolean;
+  /** Set if only so many bytes from its start are wanted. */
+  readonly bytes?: number | undefined;
+}
+
 /** A file that comes next in a request sequence of `reporter`, with the measured chance that the client requests it. */
 export interface SequenceFile extends Omit<ReportedDemand, 'requests'> {
   readonly site: SiteId;
@@ -158,6 +169,8 @@ export class ReplicaUtility {
   readonly #utility: Utility;
   readonly #reported = new Set<number>();
   readonly #sums = new Map<PopId, RateSums>();
+  #announced = new Map<Key16, AnnouncedFile>();
+  #forecast: { readonly forecasts: readonly Forecast[]; readonly horizonMs: number } | undefined;
 
   constructor(
     self: PopId,
@@ -310,6 +323,7 @@ export class ReplicaUtility {
 
   /** Replaces the forecast on which the PoPs agreed: requests per second that are expected here. */
   expect(forecasts: readonly Forecast[], horizonMs: number, now: number): ReplicationRequest[] {
+    this.#forecast = { forecasts, horizonMs };
     const rates = forecasts
       .filter(({ key16 }) => !isFamily(key16))
       .map(({ key16, site, size, rate }) => [this.#tracked.use(key16, size, site), rate] as const);
@@ -347,18 +361,32 @@ export class ReplicaUtility {
     });
   }
 
-  /** Replaces all announcements; `start`: when demand begins. Returns the resources to replicate now. */
-  announce(
-    announced: readonly (ReportedDemand & { readonly start: number })[],
-    now: number,
-  ): ReplicationRequest[] {
-    const demand = announced.map(({ key16, size, reporter, requests, start }) => ({
+  /** Replaces all announcements. Returns the resources to replicate now. */
+  announce(announced: readonly AnnouncedFile[], now: number): ReplicationRequest[] {
+    this.#announced = new Map(announced.map((file) => [file.key16, file]));
+    // Skip a file whose start has arrived, or its missing rest would have it ordered again and again.
+    const wanted = announced.filter(({ key16, bytes }) => !bytes || !this.#tracked.stored.has(key16));
+    const demand = wanted.map(({ key16, size, reporter, requests, start, isPart }) => ({
       resource: this.#tracked.use(key16, size),
-      reporter: hash32(reporter),
+      reporter: isPart ? FILM_STARTS : hash32(reporter),
       requests,
       start: start / 1000,
     }));
     return this.#order(this.#utility.announce(demand, now / 1000), now / 1000);
+  }
+
+  /** The unused replicas for which requests are announced, or forecast within the horizon, with their number. */
+  get awaited(): ReadonlyMap<Key16, number> {
+    const { forecasts = [], horizonMs = 0 } = this.#forecast ?? {};
+    const expected = [
+      ...forecasts.map(({ key16, rate }) => ({ key16, requests: (rate * horizonMs) / 1000 })),
+      ...[...this.#announced.values()].filter(({ isPart }) => !isPart),
+    ];
+    return new Map(
+      expected
+        .filter(({ key16, requests }) => requests >= 1 && this.isUnusedReplica(key16))
+        .map(({ key16, requests }) => [key16, requests]),
+    );
   }
 
   /** Counts a burst that another PoP reports. Returns what to replicate. */
@@ -454,7 +482,9 @@ export class ReplicaUtility {
    * Returns how many bytes are replicated from the start of a sliced file. Demand at an edge has the size of the head,
    * because slices have their own. Demand from a log has the size of the response.
    */
-  extentOf({ kind, part, file, size }: ReplicationRequest): number {
+  extentOf({ key16, kind, part, file, size }: ReplicationRequest): number {
+    const ofStart = kind === 'announcement' && this.#announced.get(key16)?.bytes;
+    if (ofStart) return Math.min(ofStart, Math.floor(REPLICA_SHARE_MAX * this.#tracked.stored.budgetBytes));
     return kind === 'announcement' || part || file
       ? Math.floor(REPLICA_SHARE_MAX * this.#tracked.stored.budgetBytes)
       : size;

@@ -56,6 +56,12 @@ export const FORECAST_KINDS: readonly ReplicationKind[] = ['forecast', 'demand',
 export const isWarming = (kind: ReplicationKind): kind is WarmKind =>
   kind === 'purge' || kind === 'join' || kind === 'handover';
 
+/**
+ * The reporter of the files that an announced playlist names. A viewer plays one of many renditions, so the unused ones say
+ * nothing about the announcement, and a few films would use up all trust in its PoP.
+ */
+export const FILM_STARTS = 1;
+
 const paysLater = ({ kind }: ReplicationAccount): boolean => kind === 'demand';
 
 /** Trust before the first outcome. */
@@ -300,6 +306,7 @@ export class ReplicationAccounts {
   #adjustTrust(account: OpenAccount, size: number, step: number): void {
     // Forecasts have a credit that also learns without replicas.
     if (isWarming(account.kind) || account.kind === 'forecast') return;
+    if (account.kind === 'announcement' && account.reporter === FILM_STARTS) return;
     if (size > 0) this.#meanSize += (size - this.#meanSize) * (this.#meanSize === 0 ? 1 : SIZE_STEP);
     // The size of an announced resource is unknown until it is replicated, so assume the mean.
     const bySize = size > 0 ? Math.min(SIZE_FACTOR_MAX, size / this.#meanSize) : 1;

@@ -148,6 +148,16 @@ describe('ReplicaWorth', () => {
     expect(utility.announce(announced, START + MINUTE_MS)).toHaveLength(1);
   });
 
+  it('replicates the starts of many announced films, although most renditions stay unused', () => {
+    const utility = createUtility(1_000);
+    const file = (n: number) => ({ key16: key(n), size: 0, reporter: OTHER, requests: 10, start: START });
+    for (let film = 0; film < 500; film += 100) {
+      expect(utility.announce([file(film)], START)).toHaveLength(1);
+      const parts = Array.from({ length: 99 }, (_, n) => ({ ...file(film + 1 + n), isPart: true, bytes: 9 }));
+      expect(utility.announce(parts, START).map((one) => utility.extentOf(one))).toEqual(parts.map(() => 9));
+    }
+  });
+
   it('ranks by measured latency as soon as there is a measurement', () => {
     const utility = createUtility();
     utility.request([request(1, START)]);
