@@ -8,6 +8,25 @@ export const HEAD_BYTES = 32 * 1024;
 /** Size of a stored head, bytes. It ends with a SHA-256 hash of the version. */
 export const STORED_HEAD_BYTES = HEAD_BYTES + 32;
 
+/** Size up to which any file stays in one piece if it is requested without a range, bytes. It includes most segments. */
+export const WHOLE_BYTES_MAX = 8 * SLICE_BYTES;
+/** The same for a download, because each slice costs a fill and a record of its own. */
+export const DOWNLOAD_BYTES_MAX = 64 * SLICE_BYTES;
+/** Share of a store that one such download may take. */
+const DOWNLOAD_SHARE = 1 / 64;
+
+/** Returns the size up to which a store keeps a download in one piece, which is evicted and replicated as a whole. */
+export const downloadBytesMaxOf = (storage: {
+  readonly budget: number;
+  readonly maxObject: number;
+}): number => Math.min(DOWNLOAD_BYTES_MAX, DOWNLOAD_SHARE * storage.budget, storage.maxObject);
+
+/** Whether a file that is first requested without a range is sliced. Few clients read audio or video to the end. */
+export const isSliced = (
+  { size, isMedia }: { readonly size: number; readonly isMedia: boolean },
+  downloadBytesMax: number,
+): boolean => size > WHOLE_BYTES_MAX && (isMedia || size > downloadBytesMax);
+
 /** Whether a size in the demand or the catalogue stands for a sliced file. Other files rarely have that of a head. */
 export const isSizeOfHead = (bytes: number | undefined): boolean => bytes === STORED_HEAD_BYTES;
 /** Whether the size is that of a head, or of a slice other than the last. */

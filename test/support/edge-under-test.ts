@@ -111,7 +111,8 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
     ...setting.originDeps,
   });
   const edge = new Edge(
-    { name: 'pop-1', maxObjectBytes, staleIfErrorSeconds: 3600, ...setting.options },
+    // Downloads are sliced from 8 MiB on, so that tests of slices need no larger files.
+    { name: 'pop-1', maxObjectBytes, downloadBytesMax: 0, staleIfErrorSeconds: 3600, ...setting.options },
     {
       index,
       blobs,

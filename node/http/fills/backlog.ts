@@ -26,13 +26,18 @@ export class Backlog {
     this.#memory = memory;
   }
 
+  /** Whether arriving bodies may use up the spare memory. They take it only later, so a measurement would not show that. */
+  get isCrowded(): boolean {
+    return (
+      this.#memory !== undefined &&
+      this.#arrivingBytes >= Math.max(ARRIVING_BYTES_MIN, this.#memory.spareBytes)
+    );
+  }
+
   /** Whether another response may be stored. Counts a refusal. */
   accepts(length: number | undefined): boolean {
     const memory = this.#memory;
-    // Bodies that start together take their memory only later, so a measurement alone would admit too many.
-    const isCrowded =
-      arrivingBytesOf(length) > 0 &&
-      this.#arrivingBytes >= Math.max(ARRIVING_BYTES_MIN, memory?.spareBytes ?? 0);
+    const isCrowded = arrivingBytesOf(length) > 0 && this.isCrowded;
     if (this.#bytes >= this.#limit.max) this.#limit.reject();
     else if (memory && (memory.isExhausted || isCrowded)) memory.limit.reject();
     else return true;

@@ -128,9 +128,9 @@ export function continuedReply(
     let [last, misses, hasBegun] = [first, 0, false];
     const sources: Sources<Piece> = {
       pause: (ms, totalMs) => origin.pause(misses < MISSES_MAX ? 0 : ms, totalMs),
-      // Before the first byte, any other reply can take over. A client whose own request has failed gets that failure.
+      // Before the first byte, any other reply can take over. A client whose own request for a small file has failed gets that failure.
       mayContinue: ({ code }) =>
-        hasBegun && (source.isCollapsed === true || !code.startsWith('ORIGIN_') || misses > 0),
+        hasBegun && (source.isCollapsed || source.isDownload || !code.startsWith('ORIGIN_') || misses > 0),
       async next(range, failure) {
         const skipsMiss = misses === 0 && wouldBePassed && offer.readers() === 'all';
         if (misses++ >= MISSES_MAX || skipsMiss || !last.fallback || failure.code === 'ORIGIN_CHANGED')

@@ -44,6 +44,7 @@ export class FillWriter {
     described: Pick<
       Streaming,
       | 'file'
+      | 'isDownload'
       | 'originStatus'
       | 'headers'
       | 'names'
@@ -62,6 +63,8 @@ export class FillWriter {
     const body = new StreamingBody(this.#context.deps);
     // A pause in a live stream is no stall.
     if (described.end !== 'doubtful') body.stallMs = this.#context.options.collapseTimeoutMs;
+    // Fetch a download at full speed. The origin would close the connection of a client that pauses.
+    if (described.isDownload) body.hurry();
     if (fetched.silence) body.silence = fetched.silence;
     this.backlog.reserve(length, fill.done);
     fill.waiters.streaming({ body, length, end: described.end });

@@ -440,7 +440,13 @@ export class Fills {
   #evaluate(fill: Fill, request: FillRequest, fetched: Fetched): FillOutcome {
     const { options, limits } = this.#context;
     const { response } = fetched;
-    const file = this.slicer.fileOf(request, response);
+    const sliceable = this.slicer.fileOf(request, response);
+    const isDownload =
+      sliceable !== undefined &&
+      this.slicer.isDownload(request, response, sliceable) &&
+      !this.records.get(fill.key16).hasUnfinishedDownload &&
+      !this.#writer.backlog.isCrowded;
+    const file = isDownload ? undefined : sliceable;
     const { status, length = 0 } = file ? { status: 200 } : response;
     const { resolved, lines } = request;
     const { key16 } = resolved;
@@ -520,12 +526,18 @@ export class Fills {
         this.#publish(fill, this.nameOf({ resolved, lines, stored: undefined }));
     }
     this.#context.partials.drop(key16);
+    if (isDownload) {
+      const record = this.records.edit(key16);
+      record.hasUnfinishedDownload = true;
+      void fill.done.then((replica) => (record.hasUnfinishedDownload = !replica));
+    }
     return this.#writer.stream(
       fill,
       request,
       file ? this.slicer.cutHead(file, fetched, request, fill) : fetched,
       {
         file,
+        isDownload,
         originStatus: response.status,
         headers,
         names,

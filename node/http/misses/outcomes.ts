@@ -204,8 +204,14 @@ export class Outcomes {
     if (reason) return { reason };
     // The client leaves before the body, for which the fill was started.
     if (request.method === 'HEAD') fill.waiters.retain();
+    // Slice the file for a range that has not arrived. Download managers leave their first response early.
+    if (streaming.isDownload && !leader && isAhead(request, streaming, 0)) {
+      this.#fills.withdraw(fill);
+      return { reason: 'unrelated' };
+    }
     // An origin that has ignored a range would do so again.
-    if (!(leader && wanted.ownRange) && !streaming.ignoresRanges && farAhead(request, streaming)) {
+    const mayAsk = !(leader && wanted.ownRange) && !streaming.ignoresRanges;
+    if (mayAsk && isAhead(request, streaming, AHEAD_MAX_BYTES)) {
       const fetched = await sendRead(this.#context, exchange);
       if (!repeats(fetched.response, streaming)) {
         const ahead = passRange(this.#context, exchange, fetched, { why, detail: 'range-ahead' });
@@ -221,7 +227,8 @@ export class Outcomes {
       if (isRetry(first)) return first;
       if (first !== fill) return this.replyOf(miss, wanted, this.#fills.move(wanted.requester, fill, first));
     }
-    const { status, headers, body, length, file, isReusable, rule, isFromPeer, receivedAt } = streaming;
+    const { status, headers, body, length, file, isDownload, isReusable, rule, isFromPeer, receivedAt } =
+      streaming;
     return {
       status,
       fields: leader ? streaming.received : headers,
@@ -240,6 +247,7 @@ export class Outcomes {
             why,
             originStatus: isFromPeer ? undefined : streaming.originStatus,
             isStored: true,
+            isDownload,
             isForOnePerson: wanted.crossed !== undefined || isParticular(streaming.variant),
             isCollapsed: !leader,
             isReusable,
@@ -251,7 +259,8 @@ export class Outcomes {
       file,
       fallback: async (error) => {
         const failure = error === undefined ? undefined : coded(error);
-        if (failure && leader && !isOfCache(failure)) return failureReply(failure, pop, why);
+        if (failure && leader && !isOfCache(failure) && !(isDownload && body.length > 0))
+          return failureReply(failure, pop, why);
         // The request of another client has failed, or the bytes were discarded before this one could read them.
         this.#fills.withdraw(fill);
         return undefined;
@@ -406,11 +415,11 @@ function retainAfterRange({ exchange }: Miss, { fill, wanted }: Part, { status }
   if (status === 206 && !wanted.ownRange && !exchange.permit.signal.aborted) fill.waiters.retain();
 }
 
-/** Whether the requested range is more than `AHEAD_MAX_BYTES` ahead of the received bytes. */
-function farAhead(request: EdgeRequest, streaming: Streaming): boolean {
+/** Whether the requested range is more than `bytes` ahead of those that were received. */
+function isAhead(request: EdgeRequest, streaming: Streaming, bytes: number): boolean {
   if (request.range === undefined || streaming.length === undefined || streaming.status !== 200) return false;
   const [first] = parseRanges(request.range, streaming.length) ?? [];
-  return first !== undefined && first.start - streaming.body.length > AHEAD_MAX_BYTES;
+  return first !== undefined && first.start - streaming.body.length > bytes;
 }
 
 /** Whether the response to a range is only the arriving body once more, from its start. */

@@ -6,6 +6,9 @@ export const isGrpc = (type = ''): boolean => /^application\/grpc\s*(?:[+;]|$)/i
 
 export const isEventStream = (type = ''): boolean => /^text\/event-stream\s*(?:;|$)/i.test(type);
 
+export const isAudioOrVideo = (headers: Fields): boolean =>
+  /^(?:audio|video)\//i.test(firstOf(headers, 'content-type') ?? '');
+
 /** Whether a response consists of server-sent events, or of parts that replace each other, as in MJPEG. */
 export function hasEvents(headers: Fields): boolean {
   const type = firstOf(headers, 'content-type') ?? '';

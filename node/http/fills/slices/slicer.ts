@@ -12,6 +12,7 @@ import {
   fileOfHead,
   HEAD_BYTES,
   HEAD_STATUS,
+  isSliced,
   rangeOfSlice,
   SLICE_BYTES,
   type Slice,
@@ -19,6 +20,7 @@ import {
   STORED_HEAD_BYTES,
   sliceCount,
   sliceKey,
+  WHOLE_BYTES_MAX,
 } from '../../../../protocol/core/slices.ts';
 import { statedDigest } from '../../../../protocol/replication/provenance/comparison.ts';
 import { needsClient } from '../../../../protocol/sites/origins.ts';
@@ -35,6 +37,7 @@ import { isVersion, rangeField, refusalOf, sized } from '../../origins/ranges.ts
 import { underRules } from '../../proxy/origin-request.ts';
 import { cachePolicyOf } from '../../semantics/cache-policy.ts';
 import { type Fields, firstOf, withoutFields } from '../../semantics/fields.ts';
+import { isAudioOrVideo } from '../../semantics/media-types.ts';
 import { namedHashOf } from '../../semantics/named-content.ts';
 import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../../semantics/ranges.ts';
 import { NARROWING } from '../../semantics/request-fields.ts';
@@ -48,8 +51,6 @@ import { fieldsSelecting } from '../requests.ts';
 import { Download } from './download.ts';
 import { SliceTurns } from './slice-turns.ts';
 
-/** Maximum size of a file that stays in one piece if it is requested without a range, bytes. It includes most segments. */
-export const WHOLE_BYTES_MAX = 8 * SLICE_BYTES;
 /** How long a version is not sliced after the origin has failed to send a range of it, real ms. */
 const RETIRED_MS = 10 * 60_000;
 const RETIRED_MAX = 16_384;
@@ -205,10 +206,17 @@ export class Slicer {
     return send([]);
   }
 
-  /** Returns the file whose head should be stored in place of a response, if any. */
+  /** Returns the file whose head can be stored in place of a response, if any. */
   fileOf(request: FillRequest, response: OriginResponse): SlicedFile | undefined {
     const size = this.#heads.has(response.body) ? rangeIn(response)?.size : sizeToSlice(request, response);
     return size === undefined ? undefined : this.#describe(request, response, size);
+  }
+
+  /** Whether a response that could be sliced is a download, which costs less in one piece. */
+  isDownload(request: FillRequest, { status, headers }: OriginResponse, { size }: SlicedFile): boolean {
+    // A slow client cannot follow an encrypted file while it is written, and would wait for its end.
+    if (status !== 200 || request.resolved.site.private) return false;
+    return !isSliced({ size, isMedia: isAudioOrVideo(headers) }, this.#context.options.downloadBytesMax);
   }
 
   #describe(request: FillRequest, response: OriginResponse, size: number): SlicedFile | undefined {
