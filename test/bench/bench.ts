@@ -32,6 +32,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   bystander: () => import('./bystander/bystander.ts'),
   crowds: () => import('./crowds/crowds.ts'),
   dns: () => import('./dns/dns.ts'),
+  fill: () => import('./fill/fill.ts'),
   forecast: () => import('./forecast/forecast.ts'),
   foresight: () => import('./foresight.ts'),
   http: () => import('./http/http.ts'),

@@ -51,7 +51,7 @@ async function firstLine(child: ChildProcess): Promise<string> {
 }
 
 /** Starts a program of this directory, and reads its port from its output. */
-async function printing(name: string, args: readonly string[], core: 0 | 1 = 0): Promise<Served> {
+export async function printing(name: string, args: readonly string[], core: 0 | 1 = 0): Promise<Served> {
   const child = start([process.execPath, program(name), ...args], core);
   return { process: child, url: `http://127.0.0.1:${await firstLine(child)}` };
 }
@@ -95,7 +95,8 @@ export async function startNginx(
   const [port, securePort] = [await freePort(), await freePort()];
   const { certificate, key } = await certificates(directory);
   const file = join(directory, 'nginx.conf');
-  const upstreams = [origins].flat().map((origin) => `server ${new URL(origin).host};`);
+  const urls = [origins].flat().map((origin) => new URL(origin));
+  const upstreams = urls.map(({ host }) => `server ${host};`);
   await writeFile(
     file,
     `worker_rlimit_nofile 16384;${nginxConfig(`
@@ -111,7 +112,8 @@ export async function startNginx(
     ssl_certificate ${certificate};
     ssl_certificate_key ${key};
     location / {
-      proxy_pass http://origin;
+      proxy_pass ${urls[0]?.protocol}//origin;
+      proxy_ssl_protocols TLSv1.3;
       proxy_http_version 1.1;
       proxy_set_header Connection "";
       proxy_buffer_size 16k;

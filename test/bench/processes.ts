@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { readdir, readFile } from 'node:fs/promises';
+import { readdirSync, readFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 
 /** Clock ticks per second on Linux (`getconf CLK_TCK`). */
@@ -8,9 +8,9 @@ const CLOCK_TICKS = 100;
 /** Returns the CPU seconds that a process and its descendants, such as nginx workers, have used. */
 export async function cpuSeconds(pid: number | undefined): Promise<number> {
   let ticks = 0;
-  for (const each of await family(pid)) {
+  for (const each of family(pid)) {
     // Fields 14 and 15 of proc(5). Field 2 is the name, which may contain spaces and parentheses.
-    const stat = await readFile(`/proc/${each}/stat`, 'utf8').catch(() => '');
+    const stat = read(`${each}/stat`);
     const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
     ticks += Number(fields[11] ?? 0) + Number(fields[12] ?? 0);
   }
@@ -19,17 +19,13 @@ export async function cpuSeconds(pid: number | undefined): Promise<number> {
 
 /** Returns the CPU seconds of the first thread of a process. */
 export const mainThreadSeconds = async (pid: number | undefined): Promise<number> =>
-  Number.parseInt(await readFile(`/proc/${pid}/task/${pid}/schedstat`, 'utf8'), 10) / 1e9;
+  Number.parseInt(read(`${pid}/task/${pid}/schedstat`), 10) / 1e9;
 
 /** Like `cpuSeconds`, but exact to the nanosecond. It misses threads that have ended. */
 export async function runSeconds(pid: number | undefined): Promise<number> {
   let nanoseconds = 0;
-  for (const each of await family(pid))
-    for (const thread of await readdir(`/proc/${each}/task`).catch(() => []))
-      nanoseconds += Number.parseInt(
-        await readFile(`/proc/${each}/task/${thread}/schedstat`, 'utf8').catch(() => '0'),
-        10,
-      );
+  for (const each of family(pid))
+    for (const text of readThreads(each, 'schedstat')) nanoseconds += Number.parseInt(text || '0', 10);
   return nanoseconds / 1e9;
 }
 
@@ -51,24 +47,39 @@ export const pin = (pid: number | undefined, core: number) =>
 /** Returns the resident memory of a process and its descendants. Shared pages count once per process. */
 export async function residentMiB(pid: number | undefined): Promise<number> {
   let kib = 0;
-  for (const each of await family(pid)) {
-    const status = await readFile(`/proc/${each}/status`, 'utf8').catch(() => '');
+  for (const each of family(pid)) {
+    const status = read(`${each}/status`);
     kib += Number(/^VmRSS:\s+(\d+)/m.exec(status)?.[1] ?? 0);
   }
   return Math.round(kib / 1024);
 }
 
 /** A process and its descendants, whichever of its threads started them. */
-async function family(pid: number | undefined): Promise<number[]> {
+function family(pid: number | undefined): number[] {
   if (pid === undefined) return [];
   const members = [pid];
-  for (const member of members) {
-    for (const thread of await readdir(`/proc/${member}/task`).catch(() => [])) {
-      const children = await readFile(`/proc/${member}/task/${thread}/children`, 'utf8').catch(() => '');
+  for (const member of members)
+    for (const children of readThreads(member, 'children'))
       members.push(...children.split(' ').filter(Boolean).map(Number));
-    }
-  }
   return members;
+}
+
+/** Reads a file of each thread of a process. */
+function readThreads(pid: number, name: string): string[] {
+  try {
+    return readdirSync(`/proc/${pid}/task`).map((id) => read(`${pid}/task/${id}/${name}`));
+  } catch {
+    return [];
+  }
+}
+
+/** Reads a file below /proc, which is empty if its thread has ended. It blocks, so that a busy caller does not sample late. */
+function read(path: string): string {
+  try {
+    return readFileSync(`/proc/${path}`, 'utf8');
+  } catch {
+    return '';
+  }
 }
 
 /** Prints a progress line to stderr. */

@@ -23,13 +23,14 @@ export async function startPresagePair(
   directory: string,
   origin: string,
   checkout: string,
-): Promise<Contender> {
+  { site = '', flags = [] }: { site?: string; flags?: readonly string[] } = {},
+): Promise<Required<Pick<Contender, 'pops'>> & Contender> {
   const { certificate, key } = await certificates(directory);
   const cluster = await startCluster(directory, 2, {
     origin,
     epoch: '30s',
-    site: 'shield = "home"',
-    flags: () => ['--http-tls-certificate', certificate, '--http-tls-key', key],
+    site: `shield = "home"\n${site}`,
+    flags: () => ['--http-tls-certificate', certificate, '--http-tls-key', key, ...flags],
     launcher: (index) => pinned(['env', '-C', checkout], index === 0 && CORES.load > 0 ? 1 : 0),
   });
   await cluster.meshed();

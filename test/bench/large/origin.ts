@@ -10,7 +10,7 @@ const NOISE = randomBytes(17 * BLOCK_BYTES);
 export const pathOf = (size: number, id: number): string => `/${size}/${id}.bin`;
 
 /** Yields a part of a file. No two blocks are equal, and none compresses. */
-function* bodyOf(path: string, start: number, end: number): Generator<Buffer> {
+export function* bodyOf(path: string, start: number, end: number): Generator<Buffer> {
   for (let base = start - (start % BLOCK_BYTES); base < end; base += BLOCK_BYTES) {
     const label = Buffer.from(`${path} ${base}`.padEnd(48));
     const noise = NOISE.subarray(base % (16 * BLOCK_BYTES)).subarray(0, BLOCK_BYTES - label.length);
