@@ -1,7 +1,8 @@
 import { isIP } from 'node:net';
-import { AMOUNT } from '../../protocol/core/durations.ts';
+import { parseSize } from '../../protocol/core/sizes.ts';
 
 export { parseDuration, parseOffset, printDuration } from '../../protocol/core/durations.ts';
+export { parseSize, printSize } from '../../protocol/core/sizes.ts';
 
 /**
  * Parsers and formatters of sizes, rates, durations and endpoints. Parsers throw a plain `Error` with the expected
@@ -15,32 +16,7 @@ export interface Endpoint {
   readonly port: number;
 }
 
-const SIZE_UNITS: Readonly<Record<string, number>> = {
-  b: 1,
-  kb: 1000,
-  mb: 1000 ** 2,
-  gb: 1000 ** 3,
-  tb: 1000 ** 4,
-  kib: 1024,
-  mib: 1024 ** 2,
-  gib: 1024 ** 3,
-  tib: 1024 ** 4,
-};
-
 const HOST_NAME = /^(?=.{1,253}$)[a-z0-9_]([a-z0-9_-]{0,62})(\.[a-z0-9_]([a-z0-9_-]{0,62}))*\.?$/i;
-
-/** Parses a size such as `10GiB` or `500 MB` into bytes. The default unit is bytes. */
-export function parseSize(raw: unknown): number {
-  if (typeof raw === 'number' || (typeof raw === 'string' && /^\d+$/.test(raw.trim()))) {
-    return whole(Number(raw), 'a size');
-  }
-  const [, amount, unit] = AMOUNT.exec(String(raw).trim()) ?? [];
-  const factor = SIZE_UNITS[unit?.toLowerCase() ?? ''];
-  if (typeof raw !== 'string' || factor === undefined) {
-    throw new Error('expected a size such as "512MiB", "10GiB" or "2TB"');
-  }
-  return whole(Math.round(Number(amount) * factor), 'a size');
-}
 
 /** Parses a rate such as `50MiB/s` into bytes per second. */
 export function parseRate(raw: unknown): number {
@@ -90,25 +66,7 @@ export const isLoopback = ({ host }: Endpoint): boolean =>
 const isName = (host: string) =>
   host === '::' || isIP(host) === 4 || (HOST_NAME.test(host) && !/^[\d.]+$/.test(host));
 
-function whole(value: number, what: string): number {
-  if (!Number.isSafeInteger(value) || value < 0) throw new Error(`expected ${what} that is not negative`);
-  return value;
-}
-
 export const printEndpoint = (endpoint: Endpoint | undefined): string =>
   endpoint === undefined
     ? 'off'
     : `${endpoint.host.includes(':') ? `[${endpoint.host}]` : endpoint.host}:${endpoint.port}`;
-
-/** Formats a size in the largest binary unit that divides it exactly. */
-export function printSize(bytes: number): string {
-  for (const [unit, factor] of [
-    ['TiB', 1024 ** 4],
-    ['GiB', 1024 ** 3],
-    ['MiB', 1024 ** 2],
-    ['KiB', 1024],
-  ] as const) {
-    if (bytes >= factor && bytes % factor === 0) return `${bytes / factor}${unit}`;
-  }
-  return `${bytes}B`;
-}

@@ -134,7 +134,7 @@ export class Edge {
       clock,
       clients,
       resolver,
-      rates: exchanges.quotas.rates,
+      limits: exchanges.quotas.ofRules,
       whyNotReady: () => this.whyNotReady(),
       challengeResponse: (host, token) => this.challengeResponse(host, token),
       purger: () => this.purger,

@@ -106,6 +106,7 @@ export class Exchanges {
       this.#open.delete(serial);
       exchange?.response.off('close', exchange.permit.abandon);
       exchange?.permit.release();
+      request.limits?.end();
       pendingLease?.end();
     }
   }

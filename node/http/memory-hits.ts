@@ -75,7 +75,8 @@ export class MemoryHits {
     if (isPaced && (!uplink.hasRoom(bytes, startedAt) || (overflow && uplink.isFull(startedAt))))
       return undefined;
     if (this.#picker.takes(requested, stored, startedAt)) return undefined;
-    if (requested.request.rate?.take()) return undefined;
+    const { limits } = requested.request;
+    if (limits && !limits.takeWhole(bytes)) return undefined;
     let response: PreparedResponse;
     try {
       response = this.#prepared.of(requested, stored, now, body, form);

@@ -7,7 +7,7 @@ import type { PendingLease } from './cache/lease-issuer.ts';
 import { orElse, ownReply, type Reply } from './cache/reply.ts';
 import type { Checks } from './checks/checks.ts';
 import { type ClientChannel, type Delivery, sendPrepared } from './delivery/delivery.ts';
-import { fixedReply, replyAboveRate } from './delivery/fixed-response.ts';
+import { fixedReply, replyAboveLimit } from './delivery/fixed-response.ts';
 import { overflowReply } from './delivery/overflow.ts';
 import type { Exchanges, OpenExchange } from './exchanges.ts';
 import type { Confirmations } from './fills/confirmations.ts';
@@ -96,8 +96,8 @@ async function choose(parts: Parts, exchange: OpenExchange): Promise<Reply> {
   const { proxy, authorizer, hints } = parts;
   const { request, resolved, action } = exchange;
   if (action?.kind === 'respond') return fixedReply(resolved, action);
-  const limited = request.rate && replyAboveRate(request.rate);
-  if (limited) return limited;
+  const exceeded = request.limits && (await request.limits.takePatiently(parts.context.deps.clock));
+  if (exceeded) return replyAboveLimit(exceeded);
   if (takesHints(exchange)) await hints.send(exchange);
   if (exchange.bypass) {
     await turnToFetch(parts, exchange)?.catch((error) => refuseTurn(parts, error));
@@ -185,6 +185,7 @@ const continued = (parts: Parts, exchange: Exchange, reply: Reply): Reply =>
 async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
   const { slices, delivery, reports } = parts;
   const { begun } = exchange.response;
+  if (begun) exchange.request.limits?.resume();
   // The reply to a request that a thread has begun to serve is chosen, whatever has happened since.
   let next = begun
     ? slices.rest(exchange, begun)

@@ -1,4 +1,5 @@
-import type { RuleRate } from '../cluster/charter/rate.ts';
+import { LIMIT_NAMES, type LimitName } from '../cluster/charter/limits.ts';
+import type { Settings } from '../cluster/charter/rule-settings.ts';
 import { isNamed, type RuledRequest } from './conditions.ts';
 import { isPreflight } from './cors.ts';
 import {
@@ -36,17 +37,27 @@ export function actionOf(effectiveRules: EffectiveRules, request: RuledRequest):
   return undefined;
 }
 
-/** A rule that limits the rate of a request. */
-export interface Limiter {
+/** The rule that decides a limit for a request, and its value. */
+export interface Limiter<Name extends LimitName = LimitName> {
   readonly rule: CompiledRule;
-  readonly rate: RuleRate;
+  readonly limit: Exclude<Settings[Name], false | undefined>;
 }
 
-/** Returns the limit for a request, if it has one. It applies unless a rule responds. */
-export function limiterOf({ limiters }: EffectiveRules, request: RuledRequest): Limiter | undefined {
-  const rule = firstHolding(limiters, request);
-  const rate = rule?.settings.rate;
-  return rule && rate ? { rule, rate } : undefined;
+export type Limiters = { readonly [Name in LimitName]?: Limiter<Name> | undefined };
+
+/** Returns the limits for a request, if it has any. They apply unless a rule responds. */
+export function limitersOf({ limiters }: EffectiveRules, request: RuledRequest): Limiters | undefined {
+  if (limiters.length === 0) return undefined;
+  const decided: { [Name in LimitName]?: Limiter | undefined } = {};
+  for (const rule of shortlistOf(limiters, request)) {
+    const open = LIMIT_NAMES.filter((name) => name in rule.settings && !(name in decided));
+    if (open.length === 0 || !rule.tests.every((test) => test.holds(request))) continue;
+    for (const name of open) {
+      const limit = rule.settings[name];
+      decided[name] = limit ? { rule, limit } : undefined;
+    }
+  }
+  return LIMIT_NAMES.some((name) => decided[name]) ? (decided as Limiters) : undefined;
 }
 
 function firstHolding(rules: readonly CompiledRule[], request: RuledRequest): CompiledRule | undefined {
@@ -68,7 +79,7 @@ function sendsCredentials({ settings }: EffectiveRules, { raw }: RuledRequest): 
   return false;
 }
 
-/** Whether any request for the URL can get an action, or be refused for its rate. */
+/** Whether any request for the URL can get an action, or a limit. */
 export const mayAct = ({ responders, bypassers, limiters }: EffectiveRules): boolean =>
   responders.length > 0 || bypassers.length > 0 || limiters.length > 0;
 

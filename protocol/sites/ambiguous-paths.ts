@@ -1,7 +1,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Site } from '../cluster/charter/charter.ts';
+import { LIMIT_NAMES } from '../cluster/charter/limits.ts';
 import { PresageError } from '../core/errors.ts';
-import { actionOf, limiterOf } from './actions.ts';
+import { actionOf, limitersOf } from './actions.ts';
 import type { RuledRequest } from './conditions.ts';
 import { type EffectiveRules, effectiveRulesOf, rulesOf, withoutQuery } from './effective-rules.ts';
 import { routesOf } from './origins.ts';
@@ -37,8 +38,10 @@ export function checkReadings(site: Site, host: string, target: string, request:
   if (!literal || isAnswered(literal)) return;
   const differs = ({ settings }: EffectiveRules) =>
     GUARDS.some((name) => !isDeepStrictEqual(settings[name], literal.settings[name]));
-  const isLimited = (effectiveRules: EffectiveRules) =>
-    ![undefined, limiterOf(literal, request)?.rule].includes(limiterOf(effectiveRules, request)?.rule);
+  const isLimited = (effectiveRules: EffectiveRules) => {
+    const [own, other] = [limitersOf(literal, request), limitersOf(effectiveRules, request)];
+    return LIMIT_NAMES.some((name) => ![undefined, own?.[name]?.rule].includes(other?.[name]?.rule));
+  };
   if (
     others.some(
       (effectiveRules) => isAnswered(effectiveRules) || differs(effectiveRules) || isLimited(effectiveRules),
@@ -58,7 +61,8 @@ function guardsPaths(site: Site): boolean {
       routesOf(site).some(({ origin, originAuth }) => originAuth || origin.some(hasBasePath)) ||
       rulesOf(site).some(
         (rule) =>
-          'rewrite' in rule || (rule.path && ['respond', 'rate', ...GUARDS].some((name) => name in rule)),
+          'rewrite' in rule ||
+          (rule.path && ['respond', ...LIMIT_NAMES, ...GUARDS].some((name) => name in rule)),
       ));
   guarding.set(site, guards);
   return guards;

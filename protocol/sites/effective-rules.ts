@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
 import type { Site } from '../cluster/charter/charter.ts';
+import { LIMIT_NAMES, type LimitName } from '../cluster/charter/limits.ts';
 import { type Rule, SITE_RULE, settingsOf } from '../cluster/charter/rule.ts';
 import {
   SETTING_NAMES,
@@ -36,7 +37,7 @@ import { candidateOf, isShadowKey } from './shadow-rules.ts';
 // response is not served again. No purge is needed.
 //
 // - The result depends only on site, host and path, so it is the same for clients, peers and background requests.
-// - `respond`, `bypass` and `rate` may depend on the request. For these, the result lists only the candidate rules.
+// - `respond`, `bypass` and the limits may depend on the request. For these, the result lists only the candidate rules.
 // - Rules with a condition on the response apply later, through `forResponse`.
 // - Moving a whole site to another origin keeps its config hashes; `periods.ts` deals with that.
 
@@ -68,12 +69,12 @@ export interface SettingSource {
 
 /** What the rules of a site decide for a host and path. */
 export interface EffectiveRules {
-  /** The settings that do not depend on the request. `actionOf` decides `bypass` and `respond`, and `limiterOf` `rate`. */
+  /** The settings that do not depend on the request. `actionOf` decides `bypass` and `respond`, and `limitersOf` the limits. */
   readonly settings: Settings;
   readonly sources: readonly SettingSource[];
   /** Names of the rules that decide something for every request. */
   readonly names: readonly string[];
-  /** The rules that may decide `respond`, `bypass` and `rate` for a request, in order. Mostly empty. */
+  /** The rules that may decide `respond`, `bypass` and the limits for a request, in order. Mostly empty. */
   readonly responders: readonly CompiledRule[];
   readonly bypassers: readonly CompiledRule[];
   readonly limiters: readonly CompiledRule[];
@@ -321,7 +322,7 @@ function combine(matching: readonly CompiledRule[]): EffectiveRules {
     names: matching.filter(isDecisive).map(({ name }) => name),
     responders,
     bypassers,
-    limiters: candidates(matching, 'rate'),
+    limiters: limitersIn(matching),
     overruledBy,
     rewritten: undefined,
     configHash: configHashOf(withoutSiteOrigin(settings, sources), overruledBy !== undefined),
@@ -335,12 +336,19 @@ function combine(matching: readonly CompiledRule[]): EffectiveRules {
 /** Returns the rules with a setting up to the first one that always holds, without those that could change nothing. */
 function candidates(
   matching: readonly CompiledRule[],
-  setting: 'respond' | 'bypass' | 'rate',
+  setting: 'respond' | 'bypass' | LimitName,
 ): CompiledRule[] {
   const rules = matching.filter(({ settings }) => settings[setting] !== undefined);
   const certain = rules.findIndex(({ tests }) => tests.length === 0);
   const reachable = certain < 0 ? rules : rules.slice(0, certain + 1);
   return reachable.slice(0, reachable.findLastIndex(({ settings }) => settings[setting] !== false) + 1);
+}
+
+/** Returns the rules with any limit, up to the last one that could apply its own. */
+function limitersIn(matching: readonly CompiledRule[]): CompiledRule[] {
+  const rules = matching.filter(({ settings }) => LIMIT_NAMES.some((name) => name in settings));
+  const lasts = LIMIT_NAMES.map((name) => candidates(rules, name).at(-1));
+  return rules.slice(0, rules.findLastIndex((rule) => lasts.includes(rule)) + 1);
 }
 
 /** A site that moves to other servers keeps its stored responses. */

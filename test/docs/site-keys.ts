@@ -82,7 +82,13 @@ const SETTING: Meanings<typeof SETTINGS> = {
   respond:
     'Responds with this status without the origin. It takes precedence over `bypass`. `false` exempts a request from later rules.',
   location: "Target of a `respond` with 301, 302, 303, 307 or 308. The client's query is appended.",
-  rate: '[Limits the rate](../guides/rules.md#limit-a-rate) of requests, such as `"60/m"`. `false` exempts a request from later rules.',
+  rate: '[Limits the rate](../guides/rules.md#limit-clients) of requests, such as `"60/m"`. `false` exempts a request from later rules.',
+  speed:
+    '[Slows down](../guides/rules.md#limit-clients) all responses to a client together, such as `"2MiB/s"`',
+  volume:
+    '[Limits the bytes](../guides/rules.md#limit-clients) that a client gets in a period, such as `"50GiB/d"`',
+  concurrency:
+    '[Limits the responses](../guides/rules.md#limit-clients) that a client has in progress, such as `4`',
   rewrite: 'Path for the origin, such as `"/v2/$1"`. Keys, purges and other rules use the client\'s URL.',
   clientAddress:
     'Which requests carry [the client\'s address](origin-traffic.md#requests-of-clients): `true` (the default), `"passed"` or `false`',

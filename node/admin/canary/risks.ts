@@ -4,6 +4,7 @@ import type { Effect, Preview } from '../../../protocol/admin/canary/reports.ts'
 import { ORIGINS_MAX } from '../../../protocol/admin/canary/reports.ts';
 import { type SampledRequest, testsHiddenValue } from '../../../protocol/admin/canary/sample.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { LIMIT_NAMES } from '../../../protocol/cluster/charter/limits.ts';
 import type { Rule } from '../../../protocol/cluster/charter/rule.ts';
 import { CONDITIONS } from '../../../protocol/cluster/charter/rule.ts';
 import { SETTING_NAMES, type SettingName } from '../../../protocol/cluster/charter/rule-settings.ts';
@@ -21,7 +22,7 @@ const REDIRECTS_SHARE = 0.5;
 const ANY_PATH = '/any/path';
 
 /**
- * The keys of rules whose effect admission, the store or the origin shows in a rehearsal. `rate` has a warning of its own.
+ * The keys of rules whose effect admission, the store or the origin shows in a rehearsal. Limits have warnings of their own.
  * A change of any other key needs a canary, so a key that is added later is safe without an entry here.
  */
 const REHEARSED: ReadonlySet<SettingName> = new Set([
@@ -31,7 +32,7 @@ const REHEARSED: ReadonlySet<SettingName> = new Set([
   'bypass',
   'cors',
   'authorize',
-  'rate',
+  ...LIMIT_NAMES,
   'responseHeaders',
   'lifetime',
   'maxLifetime',
@@ -123,6 +124,9 @@ const usesOf = (site: Site, key: SettingName): string =>
 
 function whyUnpredictable(rule: Rule): string | undefined {
   if (rule.rate) return 'limits a rate, so only the canary shows how many requests get 429';
+  if (rule.volume) return 'limits a volume, so only the canary shows how many requests get 429';
+  if (rule.concurrency) return 'limits concurrent responses, so only the canary shows how many get 429';
+  if (rule.speed) return 'limits a speed, so only the canary shows how long its responses take';
   return testsHiddenValue(rule) ? 'tests values that samples lack, so its effect may differ' : undefined;
 }
 

@@ -87,7 +87,6 @@ function admit(sites: Sites, play: Play, hasAccess: boolean): AdmissionVerdict {
     clock: { now: () => 0 },
     clients: { ofConnection: () => client, behind: () => client },
     resolver: isWelcome ? { resolve: (...url) => withoutGuards(resolver.resolve(...url)) } : resolver,
-    rates: { ticketFor: (_site, limiter) => ({ limiter, take: () => 0, release: () => undefined }) },
     audience: { allowsSelf: () => true },
     hasAccess,
     whyNotReady: () => undefined,

@@ -1,6 +1,6 @@
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import { actionOf, limiterOf, queryOf } from '../../../protocol/sites/actions.ts';
+import { actionOf, limitersOf, queryOf } from '../../../protocol/sites/actions.ts';
 import { checkReadings } from '../../../protocol/sites/ambiguous-paths.ts';
 import { OwnAudience } from '../../../protocol/sites/audience.ts';
 import type { RuledRequest } from '../../../protocol/sites/conditions.ts';
@@ -19,7 +19,7 @@ import { requireHttps } from './https-redirect.ts';
 import { answerProbe, HEALTH_PATH } from './probes.ts';
 import { EdgeRequest, type Resolved } from './request.ts';
 import type { Resolver } from './resolver.ts';
-import type { RuleRates } from './rule-rates.ts';
+import type { RuleLimits } from './rule-limits.ts';
 import { signInOf } from './sign-ins.ts';
 
 /** Methods that clients must not use, because they echo requests, open tunnels or purge. */
@@ -55,7 +55,8 @@ export interface AdmissionDeps {
   readonly clock: Pick<Clock, 'now'>;
   readonly clients: Pick<Clients, 'ofConnection' | 'behind'>;
   readonly resolver: Pick<Resolver, 'resolve'>;
-  readonly rates: Pick<RuleRates, 'ticketFor'>;
+  /** Absent in a rehearsal, which counts nothing. */
+  readonly limits?: Pick<RuleLimits, 'ticketFor'>;
   /** Default: the sites that allow the name of this PoP. */
   readonly audience?: Pick<OwnAudience, 'allowsSelf'>;
   /** Set by a rehearsal whose request stands for one with a valid signature or token. */
@@ -145,7 +146,7 @@ export class Admission {
       admitPrivate(admitted, this.#audience, at ?? this.#deps.clock.now());
     if (resolved.isAmbiguous)
       checkReadings(resolved.site, resolved.name, resolved.path, ruledRequest(admitted));
-    return resolved.effectiveRules === NO_RULES ? admitted : withRules(admitted, this.#deps.rates);
+    return resolved.effectiveRules === NO_RULES ? admitted : withRules(admitted, this.#deps.limits);
   }
 
   #hasLooped({ via, cdnLoop }: EdgeRequest): boolean {
@@ -176,13 +177,13 @@ export const ruledRequest = ({
 });
 
 /** Evaluates the request conditions, and then removes from the request what the origin must not get. */
-function withRules(admitted: Admitted, rates: AdmissionDeps['rates']): Admitted {
+function withRules(admitted: Admitted, limits: AdmissionDeps['limits']): Admitted {
   const { kind, client, request, resolved, bypass: usual, signIn } = admitted;
   const { effectiveRules } = resolved;
   const ruled = ruledRequest(admitted);
   const action = actionOf(effectiveRules, ruled);
-  const limiter = limiterOf(effectiveRules, ruled);
-  if (limiter) request.rate = rates.ticketFor(resolved.site.id, limiter, client);
+  const limiters = limitersOf(effectiveRules, ruled);
+  if (limiters) request.limits = limits?.ticketFor(resolved.site.id, limiters, client);
   let bypass = usual ?? (action && 'rule');
   // The origin would allow, and send, something else than the resource, such as its `?acl`.
   if (effectiveRules.settings.authorize && !dropsOnlySignature(resolved)) bypass ??= 'authorize';

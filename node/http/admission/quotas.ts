@@ -11,7 +11,8 @@ import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';
 import type { Client } from './client.ts';
 import { FetchQueue, type FetchQueueDeps, QUEUED_MAX } from './fetch-queue.ts';
-import { RuleRates, type SharedRates } from './rule-rates.ts';
+import type { SharedBuckets } from './rule-buckets.ts';
+import { RuleLimits } from './rule-limits.ts';
 import { Turns } from './turns.ts';
 
 // Quotas keep one client network from starving the others. A hit from memory is cheap, and is not counted. Any other
@@ -91,7 +92,7 @@ export type Bucket = Pick<TokenBucket, 'available' | 'used' | 'take' | 'spend' |
 /** The state of the quotas that all threads have in common. */
 export interface SharedQuotas {
   readonly requests: SharedCounts;
-  readonly rates?: SharedRates;
+  readonly ofRules?: SharedBuckets;
   /** See `FetchQueue.length`. */
   readonly queued?: Int32Array;
   bucketOf(name: string, rate: Rate, now: number): Bucket;
@@ -108,7 +109,7 @@ export type QuotaDeps = FetchQueueDeps & { readonly memory?: Memory };
 /** Limits the requests that cannot be served from memory, for each client network. */
 export class Quotas {
   /** The limits that rules set. They apply to hits too. */
-  readonly rates: RuleRates;
+  readonly ofRules: RuleLimits;
   readonly fetches: FetchQueue;
   readonly #deps: QuotaDeps;
   readonly #limits: Readonly<Record<keyof QuotaOptions, Limit>>;
@@ -131,7 +132,7 @@ export class Quotas {
         used: () => highest(this.#buckets.values(), (buckets) => buckets[name].used(clock.monotonic())),
       });
     this.#deps = deps;
-    this.rates = new RuleRates(clock);
+    this.ofRules = new RuleLimits(clock);
     this.#turns = deps.yieldTurn && new Turns(clock, deps.yieldTurn, TURN_BYTES);
     const isExhausted = () => deps.memory?.isExhausted === true;
     // A burst is admitted before it takes its memory, so each of its fetches must find some again.
@@ -162,7 +163,7 @@ export class Quotas {
   /** Counts together with other threads from now on. Call it before the first request. */
   share(shared: SharedQuotas): void {
     this.#shared = shared;
-    if (shared.rates) this.rates.share(shared.rates);
+    if (shared.ofRules) this.ofRules.buckets.share(shared.ofRules);
     if (shared.queued) this.fetches.length = shared.queued;
   }
 

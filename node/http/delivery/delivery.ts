@@ -2,9 +2,9 @@ import { CLIENT_LEFT } from '../../../protocol/admin/monitoring/response-counts.
 import { codeOf, type PresageError } from '../../../protocol/core/errors.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { Extent, type Piece } from '../../../protocol/core/ports/extents.ts';
-import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { PART_BYTES_MIN, type Uplink } from '../../../protocol/routing/uplink.ts';
+import type { LimitTicket } from '../admission/rule-limits.ts';
 import type { PendingLease } from '../cache/lease-issuer.ts';
 import type { Reply, Sent } from '../cache/reply.ts';
 import { headText } from '../messages/head-text.ts';
@@ -29,7 +29,7 @@ import { refusalReply } from './errors.ts';
 import { headOf, type PopNames, type Recipient } from './head.ts';
 import { narrowed } from './narrowing.ts';
 import { withRemovedParameters } from './redirected-query.ts';
-import { drained, writeExtent } from './writing.ts';
+import { drained, paused, writeExtent } from './writing.ts';
 
 /** Maximum size of a body that is sent in one write, bytes. Sending larger ones in pieces detects stalled clients. */
 const WHOLE_MAX = PIECE_BYTES;
@@ -89,6 +89,7 @@ export class Delivery {
   ): Promise<Sent | Unsent> {
     const { clock, uplink, clientTimeoutMs } = this.#deps;
     const mayOverflow = Boolean(to.resolved?.effectiveRules.settings.overflow);
+    const limits = to.request?.limits?.countsBytes ? to.request.limits : undefined;
     const skipped = response.begun?.sentBytes ?? 0;
     const reply = withErrorPage(
       this.#shaped(skipped > 0 ? skipping(chosen, skipped) : chosen, to),
@@ -115,13 +116,17 @@ export class Delivery {
       if (tunnel) switchProtocols(message.socket, head(), tunnel, clientTimeoutMs);
       else if (omitsBody) response.writeHead(status, head()).end();
       else if (uplink.paces(body.size ?? 0, mayOverflow))
-        return this.#sendPieces(reply, response, head, sent, mayOverflow);
-      else if (body.whole && body.whole.length <= WHOLE_MAX) {
+        return this.#sendPieces(reply, response, head, sent, mayOverflow, limits);
+      else if (
+        body.whole &&
+        body.whole.length <= WHOLE_MAX &&
+        (!limits || limits.sendAtOnce(body.whole.length))
+      ) {
         response.writeHead(status, head()).end(body.whole);
         sent.bytes = body.whole.length;
       } else {
-        const extent = body.extent?.();
-        if (!extent) return this.#sendPieces(reply, response, head, sent, mayOverflow);
+        const extent = limits ? undefined : body.extent?.();
+        if (!extent) return this.#sendPieces(reply, response, head, sent, mayOverflow, limits);
         response.writeHead(status, head());
         return await this.#sendExtent(extent, response, sent);
       }
@@ -148,8 +153,9 @@ export class Delivery {
     head: () => string[],
     sent: Sending,
     mayOverflow: boolean | undefined,
+    limits: LimitTicket | undefined,
   ): Promise<Sent | Unsent> {
-    const { clock, uplink, clientTimeoutMs } = this.#deps;
+    const { uplink } = this.#deps;
     const { status, body } = reply;
     let pieces: AsyncIterator<Piece> | undefined;
     try {
@@ -164,21 +170,7 @@ export class Delivery {
         const piece = next.value;
         // The short pieces of a body without a length may be events, which must not wait.
         const size = body.size ?? (piece.length < PART_BYTES_MIN ? 0 : sent.bytes);
-        const isPaced = uplink.paces(size, mayOverflow);
-        for (const part of isPaced ? partsOf(piece, uplink.partBytes) : [piece]) {
-          const waitMs = isPaced ? uplink.book(part.length, clock.monotonic()) : 0;
-          if (waitMs > 0) await sleep(clock, waitMs);
-          if (response.destroyed) break;
-          if (part instanceof Extent) {
-            const { bytes, failure } = await writeExtent(response, part, clientTimeoutMs);
-            sent.bytes += bytes;
-            if (failure) throw failure;
-            if (bytes < part.length) response.destroy();
-          } else {
-            sent.bytes += part.length;
-            if (!response.write(part)) await drained(response, clientTimeoutMs);
-          }
-        }
+        await this.#sendPiece(piece, response, sent, uplink.paces(size, mayOverflow), limits);
         // Reading on could fetch another slice.
         if (!response.destroyed) next = await pieces.next();
       }
@@ -192,6 +184,40 @@ export class Delivery {
       return this.#cut(response, sent, failure);
     } finally {
       if (pieces) await pieces.return?.();
+    }
+  }
+
+  /** Sends a piece in the parts that the speed of its client allows, and that of the link if it `isPaced`. */
+  async #sendPiece(
+    piece: Piece,
+    response: HttpResponse,
+    sent: Sending,
+    isPaced: boolean,
+    limits: LimitTicket | undefined,
+  ): Promise<void> {
+    const { clock, uplink, clientTimeoutMs } = this.#deps;
+    for (let at = 0; at < piece.length && !response.destroyed; ) {
+      const most = Math.min(isPaced ? uplink.partBytes : piece.length, limits?.partBytes ?? piece.length);
+      const part = at === 0 && most >= piece.length ? piece : piece.subarray(at, at + most);
+      at += part.length;
+      const slowMs = limits?.book(part.length) ?? 0;
+      if (slowMs > 0) await paused(clock, response, slowMs);
+      // Book the link only now, or it would stay idle for a part that is not due yet.
+      const waitMs = isPaced && !response.destroyed ? uplink.book(part.length, clock.monotonic()) : 0;
+      if (waitMs > 0) await paused(clock, response, waitMs);
+      if (response.destroyed) return void limits?.book(-part.length);
+      // Count before the write, or the client's next request could overtake the count in another thread.
+      limits?.sent(part.length);
+      if (part instanceof Extent) {
+        const { bytes, failure } = await writeExtent(response, part, clientTimeoutMs);
+        sent.bytes += bytes;
+        if (bytes < part.length) limits?.sent(bytes - part.length);
+        if (failure) throw failure;
+        if (bytes < part.length) response.destroy();
+      } else {
+        sent.bytes += part.length;
+        if (!response.write(part)) await drained(response, clientTimeoutMs);
+      }
     }
   }
 
@@ -225,10 +251,6 @@ export class Delivery {
     channel.response.destroy();
     return undefined;
   }
-}
-
-function* partsOf(piece: Piece, bytes: number): Generator<Piece> {
-  for (let at = 0; at < piece.length; at += bytes) yield piece.subarray(at, at + bytes);
 }
 
 /** Leaves out the first bytes of what is read from a reply. */

@@ -1,7 +1,7 @@
 import { STATUS_CODES } from 'node:http';
 import { type Action, locationOf, queryOf } from '../../../protocol/sites/actions.ts';
 import type { Resolved } from '../admission/request.ts';
-import type { RateTicket } from '../admission/rule-rates.ts';
+import type { Exceeded } from '../admission/rule-limits.ts';
 import { ownReply, type Reply } from '../cache/reply.ts';
 import type { Fields } from '../semantics/fields.ts';
 
@@ -30,12 +30,10 @@ function typeOf(body: string): string {
   return `text/${/^\s*</.test(body) ? 'html' : 'plain'}; charset=utf-8`;
 }
 
-/** Counts a request against the `rate` of a rule. Returns a reply only if that is exceeded. */
-export function replyAboveRate(ticket: RateTicket): Reply | undefined {
-  const waitMs = ticket.take();
-  if (waitMs === 0) return undefined;
-  return errorReply({ kind: 'respond', rule: ticket.limiter.rule, status: 429 }, [
-    ['retry-after', String(Math.ceil(waitMs / 1000))],
+/** Returns the reply to a request that exceeds a limit of a rule. */
+export function replyAboveLimit({ rule, waitMs }: Exceeded): Reply {
+  return errorReply({ kind: 'respond', rule, status: 429 }, [
+    ['retry-after', String(Math.max(1, Math.ceil(waitMs / 1000)))],
     ['cache-control', 'no-store'],
   ]);
 }

@@ -1,4 +1,5 @@
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Extent } from '../../../protocol/core/ports/extents.ts';
 import type { HttpResponse } from '../messages/messages.ts';
 import { Transit } from '../messages/transit.ts';
@@ -71,6 +72,18 @@ async function writeCopies(response: HttpResponse, extent: Extent, timeoutMs: nu
     extent.file.release();
   }
 }
+
+/** Waits for `ms`, or until the client disconnects. */
+export const paused = (clock: Clock, response: HttpResponse, ms: number): Promise<void> =>
+  new Promise((resolve) => {
+    const done = () => {
+      cancel();
+      response.off('close', done);
+      resolve();
+    };
+    const cancel = clock.after(ms, done);
+    response.on('close', done);
+  });
 
 /**
  * Waits until the write buffer drains or the client disconnects. Aborts the response after `timeoutMs`, even if the

@@ -229,6 +229,8 @@ export class Outcomes {
     }
     const { status, headers, body, length, file, isDownload, isReusable, rule, isFromPeer, receivedAt } =
       streaming;
+    // Store the body at full speed, or a slowed client would hold a connection to the origin until its last byte.
+    if (request.limits?.isSlowed && streaming.end !== 'doubtful') body.hurry();
     return {
       status,
       fields: leader ? streaming.received : headers,

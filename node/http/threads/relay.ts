@@ -49,7 +49,7 @@ export class Relay {
     if (response.destroyed || message.socket.destroyed) return;
     const verdict = message.received as AdmissionVerdict | undefined;
     // The main thread admits the request again, and counts it then.
-    if (verdict?.kind === 'admitted' && !begun) verdict.request.rate?.release();
+    if (verdict?.kind === 'admitted' && !begun) verdict.request.limits?.release();
     this.#send({ message, response, connection: this.#connectionOf(message) }, begun);
   }
 

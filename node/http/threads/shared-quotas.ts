@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto';
 import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
 import type { Rate } from '../../../protocol/core/token-bucket.ts';
 import type { Bucket, SharedQuotas } from '../admission/quotas.ts';
-import { type RateTable, rateTable } from '../admission/rule-rates.ts';
+import { type BucketTable, bucketTable } from '../admission/rule-buckets.ts';
 import { type ConnectionTable, connectionTable, countsOf } from './connection-counts.ts';
 
 /** Networks share buckets by their hash. */
@@ -18,7 +18,7 @@ export interface QuotaTables {
   readonly fills: ConnectionTable;
   /** For each bucket, the time at which it will be full, ms of the system's monotonic clock. */
   readonly fullAt: Float64Array;
-  readonly rates: RateTable;
+  readonly ofRules: BucketTable;
   /** See `FetchQueue.length`. */
   readonly queued: Int32Array;
 }
@@ -28,7 +28,7 @@ export const quotaTables = (threads: number): QuotaTables => ({
   fetches: connectionTable(threads + 1),
   fills: connectionTable(threads + 1),
   fullAt: new Float64Array(new SharedArrayBuffer(BUCKETS * Float64Array.BYTES_PER_ELEMENT)),
-  rates: rateTable(randomInt(2 ** 32)),
+  ofRules: bucketTable(randomInt(2 ** 32), threads + 1),
   queued: new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT)),
 });
 
@@ -37,14 +37,14 @@ export const clockOffsetMs = (now: number): number => Number(process.hrtime.bigi
 
 /** Returns the tables as one thread uses them. `now` is the time of its own monotonic clock, ms. */
 export function sharedQuotas(
-  { requests, fullAt, rates, queued }: QuotaTables,
+  { requests, fullAt, ofRules, queued }: QuotaTables,
   thread: number,
   now: number,
 ): SharedQuotas {
   const offsetMs = clockOffsetMs(now);
   return {
     requests: countsOf(requests, thread),
-    rates: { table: rates, offsetMs },
+    ofRules: { table: ofRules, thread, offsetMs },
     queued,
     bucketOf: (name, rate) => {
       const at = hash32(name, requests.seed) % BUCKETS;

@@ -112,7 +112,8 @@ export class ThreadSupervisor {
     this.#isRunning = false;
     this.#cancelTimer?.();
     const { connections, quotas } = this.#settings;
-    for (const { rows } of [connections, quotas.requests, quotas.fetches]) rows[this.#number]?.fill(0);
+    for (const { rows } of [connections, quotas.requests, quotas.fetches, quotas.ofRules])
+      rows[this.#number]?.fill(0);
     if (this.#isClosing) return;
     metrics.count('errors_total', { code: 'WORKER_FAILED' });
     log.error('HTTP thread died; replacing it', { thread: this.#number, reason: coded(error).message });

@@ -69,7 +69,7 @@ function servesItself(parts: ThreadParts, channel: ClientChannel): boolean {
   const verdict = channel.message.received as AdmissionVerdict | undefined;
   if (verdict?.kind !== 'admitted' || channel.response.destroyed) return false;
   const serve = choose(parts, verdict, channel);
-  if (!serve || verdict.request.rate?.take()) return false;
+  if (!serve || verdict.request.limits?.take()) return false;
   void parts.exchanges.run(verdict, channel, serve, () => relayInTurn(parts, channel));
   return true;
 }

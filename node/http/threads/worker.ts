@@ -164,7 +164,7 @@ export class HttpWorker {
         clock,
         clients,
         resolver,
-        rates: exchanges.quotas.rates,
+        limits: exchanges.quotas.ofRules,
         whyNotReady: () => undefined,
       }),
       memory: new MemoryHits(context, new CopyLookup(context), encoded, requests.add, picker),

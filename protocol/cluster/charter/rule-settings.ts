@@ -1,8 +1,8 @@
 import * as v from 'valibot';
 import { parseDuration } from '../../core/durations.ts';
 import { HOP_BY_HOP } from '../../core/wire/http-metadata.ts';
+import { concurrency, rate, speed, volume } from './limits.ts';
 import { followedHost, originAuth, originHost, origins, originTls } from './origin-settings.ts';
-import { rate } from './rate.ts';
 
 /** A setting of rules. Its name is the key in the TOML file. */
 export interface Setting<T = unknown> {
@@ -241,6 +241,9 @@ export const SETTINGS = {
   errorPages: setting(errorPages, { isTable: true }),
   cors: setting(cors),
   overflow: setting(v.union([v.boolean(), v.literal('downloads')], 'expected true, false or "downloads"')),
+  speed: setting(speed, { isPerRequest: true }),
+  volume: setting(volume, { isPerRequest: true }),
+  concurrency: setting(concurrency, { isPerRequest: true }),
 };
 
 export type SettingName = keyof typeof SETTINGS;

@@ -105,7 +105,7 @@ export function conflictOf(
   if (condition && shaping) {
     return [
       shaping,
-      `a rule with the condition \`${condition}\` may set only \`bypass\`, \`respond\` and \`rate\`, because a stored response must follow from host and path; move the setting to a rule of its own`,
+      `a rule with the condition \`${condition}\` may set only \`bypass\`, \`respond\` and limits such as \`rate\` or \`speed\`, because a stored response must follow from host and path; move the setting to a rule of its own`,
     ];
   }
   const late = RESPONSE_CONDITIONS.find((name) => name in rule);

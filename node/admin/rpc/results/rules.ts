@@ -1,12 +1,14 @@
 import * as v from 'valibot';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
+import { LIMIT_NAMES, type LimitName, type Scoped } from '../../../../protocol/cluster/charter/limits.ts';
 import { printDuration } from '../../../../protocol/core/durations.ts';
 import { addressBytes } from '../../../../protocol/core/networks.ts';
+import { printSize } from '../../../../protocol/core/sizes.ts';
 import {
   type Action,
   actionOf,
-  type Limiter,
-  limiterOf,
+  type Limiters,
+  limitersOf,
   locationOf,
   queryOf,
 } from '../../../../protocol/sites/actions.ts';
@@ -92,8 +94,8 @@ export function explainRules(
     if (action?.kind === 'respond') return ['responseHeaders', 'errorPages', 'cors'].includes(setting);
     return (isRead && !action) || !['lifetime', 'ignore', 'key', 'compress'].includes(setting);
   });
-  const limiter = action?.kind === 'respond' ? undefined : limiterOf(effectiveRules, request);
-  const facts = { ...actionFacts(action, path, request), ...(limiter && rateFacts(limiter, request)) };
+  const limiters = (action?.kind !== 'respond' && limitersOf(effectiveRules, request)) || {};
+  const facts = { ...actionFacts(action, path, request), ...limitFacts(limiters, request) };
   for (const source of sources) {
     const { type = [], status = [] } = source.rule.written;
     const responses = [...status, ...type].join(', ');
@@ -102,7 +104,10 @@ export function explainRules(
   }
   if (effectiveRules.rewritten !== undefined && facts.rewrite)
     facts['path at the origin'] = effectiveRules.rewritten;
-  const above = limiter ? '; answered with 429 above its rate' : '';
+  const refusing = LIMIT_NAMES.filter((name) => name !== 'speed' && limiters[name]).join(' or ');
+  const above =
+    (limiters.speed ? '; slowed to its speed' : '') +
+    (refusing && `; answered with 429 above its ${refusing}`);
   return { verdict: verdictOf(effectiveRules, action, isRead, signed) + above, action, facts };
 }
 
@@ -145,10 +150,28 @@ const COUNTED = {
   rule: 'of all clients together',
 } as const;
 
-function rateFacts({ rule, rate }: Limiter, request: RuledRequest): Record<string, string> {
-  const { requests, periodMs, burst, by } = rate;
-  const limit = `${requests} in ${printDuration(periodMs)} ${COUNTED[by]} at each PoP, up to ${burst} at once`;
-  return { rate: `${limit} ${whyApplied(rule, request)}` };
+function limitFacts(limiters: Limiters, request: RuledRequest): Record<string, string> {
+  const [rate, speed] = [limiters.rate?.limit, limiters.speed?.limit];
+  const [volume, concurrency] = [limiters.volume?.limit, limiters.concurrency?.limit];
+  const whose = ({ by }: Scoped) => `${COUNTED[by]} at each PoP`;
+  const texts: Record<LimitName, string | undefined> = {
+    rate:
+      rate &&
+      `${rate.requests} in ${printDuration(rate.periodMs)} ${whose(rate)}, up to ${rate.burst} at once`,
+    speed:
+      speed &&
+      `${printSize(speed.bytesPerSecond)}/s for the responses ${whose(speed)}${speed.after ? `, after the first ${printSize(speed.after)}` : ''}`,
+    volume:
+      volume &&
+      `${printSize(volume.bytes)} in ${printDuration(volume.periodMs)} for the responses ${whose(volume)}`,
+    concurrency: concurrency && `${concurrency.responses} at once for the responses ${whose(concurrency)}`,
+  };
+  return Object.fromEntries(
+    LIMIT_NAMES.flatMap((name) => {
+      const rule = limiters[name]?.rule;
+      return rule ? [[name, `${texts[name]} ${whyApplied(rule, request)}`]] : [];
+    }),
+  );
 }
 
 function whyApplied({ name, tests }: CompiledRule, request: RuledRequest): string {

@@ -54,6 +54,8 @@ export interface SliceClient {
   readonly begunAt: number | undefined;
   /** The purge fence of the head, if that is stored. */
   readonly fence: PurgeFence | undefined;
+  /** Whether a rule limits its speed. */
+  readonly isSlowed: boolean;
   /** See `Permit.beforeFetch`. */
   beforeFetch(): Promise<void> | undefined;
   /** Whether to fetch a slice of which the response to the client's own `range` has only a part. */
@@ -205,11 +207,12 @@ export class SliceReader {
     const ahead = new ReadAhead(isDownload ? 'download' : 'player');
     const opened: [number, Promise<OpenSlice>][] = [];
     let position = Math.max(range.start, HEAD_BYTES);
+    let storedUntil = 0;
     let next = first;
     const open = () => {
       const isAhead =
         !memory?.isExhausted && this.#fills.slicer.mayReadAhead(this.#request.requester, this.#file);
-      const horizon = position + (isAhead ? ahead.bytes : 0);
+      const horizon = Math.max(position, storedUntil) + (isAhead ? ahead.bytes : 0);
       for (; next <= last && next * SLICE_BYTES <= horizon; next++) {
         const startedAt = clock.monotonic();
         const opening = this.#openFor(range, next);
@@ -219,7 +222,15 @@ export class SliceReader {
           () => undefined,
         );
         opened.push([next, opening]);
+        if (this.#client?.isSlowed) followStore(next, opening).catch(() => undefined);
       }
+    };
+    // Read the client's own response as fast as it is stored, or a slowed client would hold its connection to the origin.
+    const followStore = async (index: number, opening: Promise<OpenSlice>): Promise<void> => {
+      const isStored = (await (await opening).stored) !== undefined;
+      if (!isStored || !this.#own?.isOpen || this.#request.requester.signal?.aborted) return;
+      storedUntil = Math.max(storedUntil, (index + 1) * SLICE_BYTES);
+      open();
     };
     return {
       *[Symbol.iterator]() {

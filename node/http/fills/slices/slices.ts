@@ -171,7 +171,9 @@ export class Slices {
       const lacking = mayMeetChange ? await reader.firstLacking(checked({ start, end })) : undefined;
       if (lacking !== undefined) await reader.open(lacking);
       else if (missing && (!request.range || isLater)) await reader.open(missing);
-      for await (const piece of joined(head.body, reader, { start, end }, isPartial || needsSlices)) {
+      // A slowed client would hold the origin's response for as long as the head takes.
+      const opensFirst = isPartial || needsSlices || request.limits?.isSlowed === true;
+      for await (const piece of joined(head.body, reader, { start, end }, opensFirst)) {
         hasBegun = true;
         yield piece;
       }
@@ -292,6 +294,7 @@ export class Slices {
     return new SliceReader(this.#context, this.#fills, file, reading, {
       begunAt,
       fence,
+      isSlowed: request.limits?.isSlowed === true && !child,
       beforeFetch: permit.beforeFetch,
       // The reader of a segment goes on with the rest of the slice. One that has sought a position does not go back.
       completes: ({ key16 }, { start, end }) =>
@@ -322,11 +325,11 @@ const offerOf = (
   read,
 });
 
-/** Yields a range of the file. With `mayBeOutdated`, the head waits for the first slice, which may reveal a change. */
-async function* joined(head: BodySource, reader: SliceReader, range: ByteRange, mayBeOutdated: boolean) {
+/** Yields a range of the file. With `opensFirst`, the head waits for the first slice, which may reveal a change. */
+async function* joined(head: BodySource, reader: SliceReader, range: ByteRange, opensFirst: boolean) {
   const slices = reader.read(range);
   try {
-    const first = mayBeOutdated ? await slices.next() : undefined;
+    const first = opensFirst ? await slices.next() : undefined;
     if (range.start < HEAD_BYTES) yield* head.read(range.start, Math.min(range.end, HEAD_BYTES));
     if (first && !first.done) yield first.value;
     yield* slices;
