@@ -489,7 +489,7 @@ export const KEYS = {
   'accessLog.client': key(
     KINDS.logClient,
     'address',
-    'Whether to log the address of a client, or only its network (/24 or /48).',
+    'Whether the access log and `top` show the address of a client, or only its network (/24 or /48).',
   ),
   'metrics.listen': optional(
     KINDS.endpoint,

@@ -44,7 +44,7 @@ function lifetimeLogger(log: World['log']): (site: string, record: SiteRecord) =
 
 /** The HTTP edge, which fetches misses from other PoPs or from the origin. */
 export function createEdge(
-  config: Pick<Config, 'http' | 'storage' | 'geo'>,
+  config: Pick<Config, 'http' | 'storage' | 'accessLog' | 'geo'>,
   { name, self, region: home }: Identity,
   pop: PopBase & {
     readonly fronts: ClusterFronts;

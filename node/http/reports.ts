@@ -41,7 +41,7 @@ export class Reports {
   readonly sample = new RequestSample();
   readonly knownUrls = new KnownUrls();
   readonly witness: SiteObserver;
-  readonly seen = new SeenRequests();
+  readonly seen: SeenRequests;
   readonly #tap: RequestTap;
   readonly #context: EdgeContext;
   readonly #ahead: RequestObservers;
@@ -52,6 +52,7 @@ export class Reports {
     this.#checks = checks;
     this.#context = context;
     this.#ahead = ahead;
+    this.seen = new SeenRequests(!context.options.hidesAddresses);
     this.#tap = new RequestTap(this.seen, context.deps.clock);
     this.witness = new SiteObserver(context.deps.clock);
   }
@@ -199,6 +200,7 @@ export class Reports {
         address: client.address,
         method: head.method ?? '',
         url: host.slice(host.lastIndexOf('@') + 1) + path,
+        head,
         served: { ...sent, source: { kind: 'none', error: error.code } },
         waitMs: durationMs,
       },

@@ -80,3 +80,17 @@ export function networkOf(address: string): string {
   const bytes = ipaddr.process(address).toByteArray();
   return ipaddr.fromByteArray(bytes.fill(0, bytes.length === 4 ? 3 : 6)).toString();
 }
+
+/** Returns the addresses that count as one client, as `from` spells them: an IPv4 address, or a /64. */
+export const clientRangeOf = (address: string): string => rangeOf(address, 4, 8);
+
+/** Returns the /24 or /48 of an address, as `from` spells it. */
+export const networkRangeOf = (address: string): string => rangeOf(address, 3, 6);
+
+/** Keeps so many bytes of an address of each version. Returns an empty text for a local socket. */
+function rangeOf(address: string, ofV4: number, ofV6: number): string {
+  if (address === '') return '';
+  const bytes = Uint8Array.from(senderAddress(address));
+  if (bytes.length === 16) return `${ipaddr.fromByteArray([...bytes.fill(0, ofV6)])}/${8 * ofV6}`;
+  return addressText(bytes.fill(0, ofV4)) + (ofV4 < 4 ? `/${8 * ofV4}` : '');
+}

@@ -77,6 +77,24 @@ describe('`top` and `tail` in a cluster', () => {
     expect(await rpc(2).call('top', { site: 'local' })).toMatchObject({ urls: [], withheld: ['local'] });
   });
 
+  it('ranks the clients and user agents of all PoPs, and shows a user agent only if asked', async () => {
+    const ask = (agent?: true) => rpc(1).call('tail', { id: `${agent}`, match: '/scraped', agent });
+    await Promise.all([ask(), ask(true)]);
+    const headers = { host: 'shop.example', 'user-agent': 'Scraper/1.0' };
+    for (const pop of [1, 2])
+      await http({ url: `${cluster.pops[pop]!.ready.http}/scraped`, headers, localAddress: '127.0.9.9' });
+    expect((await ask(true)).requests.map(({ agent }) => agent)).toEqual(['Scraper/1.0', 'Scraper/1.0']);
+    expect((await ask()).requests.map(({ agent }) => agent)).toEqual([undefined, undefined]);
+    for (const [of, name] of [
+      ['clients', '127.0.9.9'],
+      ['networks', '127.0.9.0/24'],
+      ['agents', 'Scraper/1.0'],
+    ] as const)
+      await expect
+        .poll(async () => (await run(0, 'top', '--of', of, '--by', 'bytes')).out)
+        .toMatch(new RegExp(`\\n +2 .* pop1,pop2 +main +${name}\\n`));
+  });
+
   it('counts revalidations apart from hits', async () => {
     await until('the page is stored', async () =>
       /; hit/.test(String((await get(1, '/page')).headers['cache-status'])),

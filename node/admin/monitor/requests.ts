@@ -1,6 +1,8 @@
 import { randomUUID } from 'node:crypto';
 import {
   type RequestFilter,
+  SENDERS_PROTOCOL,
+  type Sender,
   TAIL_PROTOCOL,
   type TailReport,
   type TailRequest,
@@ -28,24 +30,28 @@ export class RequestViews {
   constructor(parts: Needs) {
     this.#parts = parts;
     parts.streams.handle(TOP_PROTOCOL, async (from, request) => this.#ownTop(request, from));
+    parts.streams.handle(SENDERS_PROTOCOL, async (from, request) => this.#ownTop(request, from));
     parts.streams.handle(TAIL_PROTOCOL, async (from, request) => this.#ownTail(request, from));
   }
 
-  async top(all: readonly NamedPop[], { by, spanMs, limit, ...scope }: TopQuery): Promise<TopResult> {
+  async top(all: readonly NamedPop[], { of, by, spanMs, limit, ...scope }: TopQuery): Promise<TopResult> {
     const { pops, site, match, withheld } = this.#resolve(all, scope);
     const request = { by, spanMs, site, match };
-    const { replies, unreachable } = await askPops(this.#parts, pops, TOP_PROTOCOL, request, this.#ownTop);
+    const { replies, unreachable } = await (of === 'urls'
+      ? askPops(this.#parts, pops, TOP_PROTOCOL, request, this.#ownTop)
+      : askPops(this.#parts, pops, SENDERS_PROTOCOL, { ...request, of }, this.#ownTop));
     const merged = new Map<string, UrlRow>();
     for (const { reply } of replies) for (const row of reply.rows) addRow(merged, row);
     const places = Map.groupBy(
       replies.flatMap(({ pop, reply }) => reply.rows.map((row) => ({ pop, key: rowKey(row) }))),
       ({ key }) => key,
     );
-    const urls = ranked(merged.values(), by)
+    const rows = ranked(merged.values(), by)
       .slice(0, limit)
       .map((row) => ({ ...row, pops: places.get(rowKey(row))?.map(({ pop }) => pop) ?? [] }));
     const totals = replies.reduce((sums, { reply }) => addSums(sums, reply.totals), emptySums());
-    return { by, spanMs, urls, totals, unreachable, withheld };
+    const senders = of === 'urls' ? [] : rows.map(({ url: name, ...row }) => ({ name, ...row }));
+    return { of, by, spanMs, urls: of === 'urls' ? rows : [], senders, totals, unreachable, withheld };
   }
 
   async tail(all: readonly NamedPop[], query: TailQuery): Promise<TailResult> {
@@ -67,7 +73,13 @@ export class RequestViews {
       this.#ownTail,
     );
     const requests = replies
-      .flatMap(({ pop, reply }) => reply.requests.map((request) => ({ pop, ...request })))
+      .flatMap(({ pop, reply }) =>
+        reply.requests.map(({ agent, ...request }) => ({
+          pop,
+          ...request,
+          ...(query.agent && { agent: agent ?? null }),
+        })),
+      )
       .sort((a, b) => a.at - b.at);
     return {
       id,
@@ -79,10 +91,15 @@ export class RequestViews {
     };
   }
 
-  readonly #ownTop = (request: TopRequest, peer?: PopId): TopReport => {
+  readonly #ownTop = (request: TopRequest & { of?: Sender }, peer?: PopId): TopReport => {
     const { clock, edge } = this.#parts;
     const shown = peer && this.#sitesShownTo(peer);
-    return edge.core.seen.top.read(request, (site) => shown?.has(site) ?? true, clock.monotonic());
+    const { top, senders } = edge.core.seen;
+    return (request.of ? senders[request.of] : top).read(
+      request,
+      (site) => shown?.has(site) ?? true,
+      clock.monotonic(),
+    );
   };
 
   readonly #ownTail = ({ id, filter }: TailRequest, peer?: PopId): TailReport => {

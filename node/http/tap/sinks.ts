@@ -1,6 +1,7 @@
-import type { SeenRequest } from '../../../protocol/admin/monitoring/request-messages.ts';
+import type { SeenRequest, Sender } from '../../../protocol/admin/monitoring/request-messages.ts';
 import { type TailOrder, Tails } from '../../../protocol/admin/monitoring/tails.ts';
 import { TopUrls } from '../../../protocol/admin/monitoring/top-urls.ts';
+import { clientRangeOf, networkRangeOf } from '../../platform/address.ts';
 import type { TapSink } from './tap.ts';
 
 /** Maximum length of each list of a batch. Only a stalled main thread lets one grow so long. */
@@ -8,7 +9,7 @@ const BATCH_MAX = 8_192;
 
 /** What the tap of an HTTP thread has chosen since its last report. */
 export interface TapBatch {
-  readonly counted: [request: SeenRequest, weight: number][];
+  readonly counted: [request: SeenRequest, address: string, weight: number][];
   readonly shown: [tail: string, request: SeenRequest][];
   readonly skipped: Map<string, number>;
 }
@@ -16,14 +17,30 @@ export interface TapBatch {
 /** The sink in the main thread, from which operators read. */
 export class SeenRequests implements TapSink {
   readonly top = new TopUrls();
+  readonly senders: Readonly<Record<Sender, TopUrls>> = {
+    clients: new TopUrls(),
+    networks: new TopUrls(),
+    agents: new TopUrls(),
+  };
   readonly tails = new Tails();
+  readonly #keepsAddresses: boolean;
+
+  /** Without `keepsAddresses`, a client is known only by its network. */
+  constructor(keepsAddresses = true) {
+    this.#keepsAddresses = keepsAddresses;
+  }
 
   orders(now: number): readonly TailOrder[] {
     return this.tails.orders(now);
   }
 
-  count(request: SeenRequest, weight: number, now: number): void {
+  count(request: SeenRequest, address: string, weight: number, now: number): void {
+    const { clients, networks, agents } = this.senders;
+    const network = networkRangeOf(address);
     this.top.add(request, weight, now);
+    clients.add({ ...request, url: this.#keepsAddresses ? clientRangeOf(address) : network }, weight, now);
+    networks.add({ ...request, url: network }, weight, now);
+    agents.add({ ...request, url: request.agent ?? '' }, weight, now);
   }
 
   show(tail: string, request: SeenRequest): void {
@@ -35,7 +52,7 @@ export class SeenRequests implements TapSink {
   }
 
   addBatch({ counted, shown, skipped }: TapBatch, now: number): void {
-    for (const [request, weight] of counted) this.count(request, weight, now);
+    for (const [request, address, weight] of counted) this.count(request, address, weight, now);
     for (const [tail, request] of shown) this.show(tail, request);
     for (const [tail, count] of skipped) this.skip(tail, count);
   }
@@ -52,8 +69,8 @@ export class BatchingSink implements TapSink {
     return this.#orders;
   }
 
-  count(request: SeenRequest, weight: number): void {
-    if (this.#batch.counted.length < BATCH_MAX) this.#batch.counted.push([request, weight]);
+  count(request: SeenRequest, address: string, weight: number): void {
+    if (this.#batch.counted.length < BATCH_MAX) this.#batch.counted.push([request, address, weight]);
   }
 
   show(tail: string, request: SeenRequest): void {

@@ -1,4 +1,5 @@
 import {
+  AGENT_MAX,
   CAUSE_MAX,
   LABEL_MAX,
   type SeenRequest,
@@ -11,10 +12,12 @@ import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { Sampler } from '../../../protocol/demand/sampler.ts';
+import { replaceTokens } from '../../../protocol/sites/url-tokens.ts';
 import { networkOf } from '../../platform/address.ts';
 import type { Client } from '../admission/client.ts';
 import type { CountedRequest } from '../admission/request.ts';
 import type { Served } from '../cache/observation.ts';
+import { headerOf, type RequestHead } from '../messages/messages.ts';
 import { causeOf } from './causes.ts';
 
 // `presage top` and `presage tail` name single URLs. Describing every request would slow down hits, and a plain sample
@@ -25,7 +28,7 @@ import { causeOf } from './causes.ts';
 //
 // - The work of describing is limited per second, whatever the load and however many requests a filter selects.
 // - Nothing waits for a reader. What exceeds a limit is counted, and the reader is told.
-// - A URL loses its credentials here, before it is kept or compared with a filter.
+// - A URL and a user agent lose their credentials here, before they are kept or compared with a filter.
 
 /** Requests per second that are described: of each stratum for `top`, and for each tail. */
 const TOP_PER_SECOND = 200;
@@ -42,6 +45,7 @@ export interface Tapped {
   readonly address: string;
   readonly method: string;
   readonly url: string;
+  readonly head: Pick<RequestHead, 'rawHeaders'>;
   readonly served: Pick<Served, 'status' | 'bytes' | 'source'>;
   readonly waitMs: number;
 }
@@ -50,7 +54,7 @@ export interface Tapped {
 export interface TapSink {
   orders(now: number): readonly TailOrder[];
   /** For `top`: a request that stands for `weight` similar ones. */
-  count(request: SeenRequest, weight: number, now: number): void;
+  count(request: SeenRequest, address: string, weight: number, now: number): void;
   show(tail: string, request: SeenRequest): void;
   skip(tail: string, count: number): void;
 }
@@ -78,14 +82,22 @@ export class RequestTap {
     now: number,
   ): void {
     this.add(
-      { site: resolved.site.id, address, method: request.method, url: resolved.key, served, waitMs },
+      {
+        site: resolved.site.id,
+        address,
+        method: request.method,
+        url: resolved.key,
+        head: request.head,
+        served,
+        waitMs,
+      },
       now,
     );
   }
 
   add(request: Tapped, now: number): void {
     const weight = this.#samplers[stratumOf(request.served)]?.weigh(now);
-    if (weight) this.#sink.count(this.#describe(request, ''), weight, now);
+    if (weight) this.#sink.count(this.#describe(request, ''), request.address, weight, now);
     const orders = this.#sink.orders(now);
     if (orders.length > 0) this.#offer(request, orders, now);
   }
@@ -105,7 +117,7 @@ export class RequestTap {
   }
 
   #describe(
-    { site, method, url, served: { status, bytes, source }, waitMs }: Tapped,
+    { site, method, url, head, served: { status, bytes, source }, waitMs }: Tapped,
     network: string,
   ): SeenRequest {
     return {
@@ -115,6 +127,7 @@ export class RequestTap {
       method: method.slice(0, LABEL_MAX),
       // Without the copy, a substring would keep the whole request head in memory.
       url: Buffer.from(shownUrl(url)).toString(),
+      agent: Buffer.from(shownAgent(headerOf(head, 'user-agent'))).toString(),
       status,
       cache: source.kind,
       cause: causeOf(status, source)?.slice(0, CAUSE_MAX) ?? null,
@@ -123,6 +136,10 @@ export class RequestTap {
     };
   }
 }
+
+/** Some programs put the id of their installation into the header. */
+const shownAgent = (agent = ''): string =>
+  replaceTokens(agent.slice(0, 2 * AGENT_MAX), () => OMITTED).slice(0, AGENT_MAX);
 
 function stratumOf({ status, bytes, source }: Tapped['served']): number {
   if (status >= 400) return status >= 500 ? 0 : 1;

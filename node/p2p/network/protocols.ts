@@ -1,7 +1,11 @@
 import { CHECKS_PROTOCOL } from '../../../protocol/admin/checks/messages.ts';
 import { GAIN_PROTOCOL } from '../../../protocol/admin/monitoring/gain-ledger.ts';
 import { COPIES_PROTOCOL, REPORT_TOPIC } from '../../../protocol/admin/monitoring/messages.ts';
-import { TAIL_PROTOCOL, TOP_PROTOCOL } from '../../../protocol/admin/monitoring/request-messages.ts';
+import {
+  SENDERS_PROTOCOL,
+  TAIL_PROTOCOL,
+  TOP_PROTOCOL,
+} from '../../../protocol/admin/monitoring/request-messages.ts';
 import { SITES_PROTOCOL } from '../../../protocol/admin/monitoring/site-messages.ts';
 import { RECEIPTS } from '../../../protocol/admin/operator/receipts.ts';
 import { CERTIFICATE_KEY_PROTOCOL, CERTIFICATES_PROTOCOL } from '../../../protocol/certificates/messages.ts';
@@ -85,6 +89,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   SITES_PROTOCOL,
   CHECKS_PROTOCOL,
   STANDING_PROTOCOL,
+  SENDERS_PROTOCOL,
   TAIL_PROTOCOL,
   TOKENS_PROTOCOL,
   TOP_PROTOCOL,

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import { streamProtocol } from '../../core/ports/streams.ts';
+import { encode } from '../../core/wire/codec.ts';
 import { rows, text, uint } from '../../core/wire/schemas.ts';
 import { AMOUNT_MAX, amount, mapCodec } from './messages.ts';
 import { SHOWN_URL_MAX } from './shown-url.ts';
@@ -8,9 +9,10 @@ import { SHOWN_URL_MAX } from './shown-url.ts';
 export const TOP_ROWS_MAX = 200;
 export const TAIL_ROWS_MAX = 500;
 export const TOP_SPAN_MAX_MS = 3_600_000;
-/** Maximum lengths of a name, and of a cause, characters. */
+/** Maximum lengths of a name, a cause and a user agent, characters. */
 export const LABEL_MAX = 64;
 export const CAUSE_MAX = 160;
+export const AGENT_MAX = 160;
 const ROW_BYTES_MAX = 2_048;
 
 export const RANKINGS = ['requests', 'bytes', 'misses', 'errors', 'time'] as const;
@@ -47,6 +49,22 @@ export const TOP_PROTOCOL = streamProtocol<TopRequest, TopReport>({
   reply: mapCodec('top reply', topReport, ROW_BYTES_MAX * TOP_ROWS_MAX, 32 * TOP_ROWS_MAX),
 });
 
+/** What `top` can rank besides URLs. */
+export const SENDERS = ['clients', 'networks', 'agents'] as const;
+export type Sender = (typeof SENDERS)[number];
+
+const sendersRequest = v.object({ ...topRequest.entries, of: v.picklist(SENDERS) });
+export type SendersRequest = v.InferOutput<typeof sendersRequest>;
+
+/** Like `TOP_PROTOCOL`. The `url` of a row is the name of a sender. */
+export const SENDERS_PROTOCOL = streamProtocol<SendersRequest, TopReport>({
+  name: 'senders',
+  id: '/presage/senders/1',
+  concurrency: 8,
+  request: mapCodec('senders request', sendersRequest, ROW_BYTES_MAX),
+  reply: TOP_PROTOCOL.reply,
+});
+
 /** Selects requests. Null and the empty text select all. */
 const requestFilter = v.object({
   site: v.nullable(label),
@@ -62,8 +80,7 @@ export type RequestFilter = v.InferOutput<typeof requestFilter>;
 const tailRequest = v.object({ id: label, filter: requestFilter });
 export type TailRequest = v.InferOutput<typeof tailRequest>;
 
-/** A request as operators see it. The RPC method `tail` describes its fields. */
-const seenRequest = v.object({
+const seenRequest1 = v.object({
   at: uint(AMOUNT_MAX),
   site: label,
   network: label,
@@ -75,6 +92,9 @@ const seenRequest = v.object({
   bytes: amount,
   waitMs: amount,
 });
+
+/** A request as operators see it. The RPC method `tail` describes its fields. */
+const seenRequest = v.object({ ...seenRequest1.entries, agent: v.exactOptional(text(AGENT_MAX)) });
 export type SeenRequest = v.InferOutput<typeof seenRequest>;
 
 const tailReport = v.object({
@@ -88,11 +108,28 @@ export type TailReport = v.InferOutput<typeof tailReport>;
 /** Maximum number of tails that a PoP collects for. */
 export const TAILS_MAX = 16;
 
-/** Takes the requests since the previous call with the same id. */
-export const TAIL_PROTOCOL = streamProtocol<TailRequest, TailReport>({
+const tailReport1 = v.object({ ...tailReport.entries, requests: rows(seenRequest1, TAIL_ROWS_MAX) });
+
+const TAIL_PROTOCOL_1 = streamProtocol<TailRequest, TailReport>({
   name: 'tail',
   id: '/presage/tail/1',
   concurrency: TAILS_MAX,
   request: mapCodec('tail request', tailRequest, ROW_BYTES_MAX),
-  reply: mapCodec('tail reply', tailReport, ROW_BYTES_MAX * TAIL_ROWS_MAX, 32 * TAIL_ROWS_MAX),
+  reply: {
+    ...mapCodec('tail reply', tailReport1, ROW_BYTES_MAX * TAIL_ROWS_MAX, 32 * TAIL_ROWS_MAX),
+    encode: (report) => encode({ ...report, requests: report.requests.map(({ agent: _, ...rest }) => rest) }),
+  },
+});
+
+/** Takes the requests since the previous call with the same id. */
+export const TAIL_PROTOCOL = streamProtocol({
+  ...TAIL_PROTOCOL_1,
+  id: '/presage/tail/2',
+  reply: mapCodec(
+    'tail reply',
+    tailReport,
+    (ROW_BYTES_MAX + 4 * AGENT_MAX) * TAIL_ROWS_MAX,
+    32 * TAIL_ROWS_MAX,
+  ),
+  older: [TAIL_PROTOCOL_1],
 });

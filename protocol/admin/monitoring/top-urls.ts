@@ -75,7 +75,7 @@ interface Minute {
 }
 
 /**
- * The URLs that led a ranking at this PoP, for each minute of the last hour. A URL that is dropped loses its sums of
+ * The URLs, or the senders in their place, that led a ranking at this PoP, for each minute of the last hour. A URL that is dropped loses its sums of
  * that minute, so those of rare URLs are too low. Times are monotonic ms.
  */
 export class TopUrls {

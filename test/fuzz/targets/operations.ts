@@ -2,7 +2,11 @@ import { canaryLines, planLines } from '../../../node/cli/apply/text.ts';
 import { sumOfEffects } from '../../../protocol/admin/canary/effect.ts';
 import { figuresOf } from '../../../protocol/admin/canary/verdict.ts';
 import { GAIN_PROTOCOL, GainLedger } from '../../../protocol/admin/monitoring/gain-ledger.ts';
-import { TAIL_PROTOCOL, TOP_PROTOCOL } from '../../../protocol/admin/monitoring/request-messages.ts';
+import {
+  SENDERS_PROTOCOL,
+  TAIL_PROTOCOL,
+  TOP_PROTOCOL,
+} from '../../../protocol/admin/monitoring/request-messages.ts';
 import { TALLIED } from '../../../protocol/admin/monitoring/response-counts.ts';
 import { SiteHistory } from '../../../protocol/admin/monitoring/site-history.ts';
 import { SITES_PROTOCOL } from '../../../protocol/admin/monitoring/site-messages.ts';
@@ -211,6 +215,9 @@ export const operationTargets: readonly Target[] = [
   codecTarget('cancellation', CANCELLATION_PROTOCOL.request, ['ab'.repeat(16) as Key16]),
   codecTarget('forwarded-rpc', RPC_CALL.request, [{ id: new Uint8Array(16), body: null }]),
   codecTarget('top-request', TOP_PROTOCOL.request, [{ by: 'errors', site, match: '/a', spanMs: 60_000 }]),
+  codecTarget('senders-request', SENDERS_PROTOCOL.request, [
+    { of: 'agents', by: 'bytes', site, match: '', spanMs: 60_000 },
+  ]),
   codecTarget('top-report', TOP_PROTOCOL.reply, [
     { rows: [{ site, url: 'h/a', ...emptySums(), errorCause: '500', missCause: null }], totals: emptySums() },
   ]),

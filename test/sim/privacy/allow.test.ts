@@ -8,7 +8,11 @@ import { loadConfig } from '../../../node/config/config.ts';
 import { LogDemand } from '../../../node/http/demand.ts';
 import { PROTOCOLS, TOPICS } from '../../../node/p2p/network/protocols.ts';
 import { CHECKS_PROTOCOL } from '../../../protocol/admin/checks/messages.ts';
-import { TAIL_PROTOCOL, TOP_PROTOCOL } from '../../../protocol/admin/monitoring/request-messages.ts';
+import {
+  SENDERS_PROTOCOL,
+  TAIL_PROTOCOL,
+  TOP_PROTOCOL,
+} from '../../../protocol/admin/monitoring/request-messages.ts';
 import { CERTIFICATE_KEY_PROTOCOL } from '../../../protocol/certificates/messages.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import type { StreamProtocol } from '../../../protocol/core/ports/streams.ts';
@@ -257,6 +261,13 @@ const QUESTIONS = [
   ),
   question(SEQUENCE_PROTOCOL, () => ({ site: site().id, recent: JOB.slice(0, 8).map(key16At) })),
   question(TOP_PROTOCOL, () => ({ by: 'requests' as const, site: null, match: '', spanMs: 900_000 })),
+  question(SENDERS_PROTOCOL, () => ({
+    of: 'agents' as const,
+    by: 'requests' as const,
+    site: null,
+    match: '',
+    spanMs: 900_000,
+  })),
   TAIL,
 ];
 

@@ -31,6 +31,7 @@ const params = v.strictObject({
   method: optionalLabel('Only this method'),
   minWaitMs: v.optional(integer(0, 86_400_000, 'Only requests whose first byte took at least this long, ms')),
   limit: limit(10_000),
+  agent: v.optional(v.pipe(v.boolean(), v.description('Also show the user agent'))),
 });
 
 const request = v.object({
@@ -38,6 +39,9 @@ const request = v.object({
   at: instant('When the response ended, by the clock of that PoP'),
   ...shownUrlFields,
   network: text("First address of the client's /24 or /48"),
+  agent: v.optional(
+    nullable(text('User agent, if asked for; empty without one, and null from a PoP of an older version')),
+  ),
   method: text('Method'),
   status: count('Status'),
   cache: text('Cache result, as in the access log'),
@@ -74,6 +78,7 @@ export const tail = method({
       cache: '--cache <RESULT>',
       method: '--method <METHOD>',
       minWaitMs: '--slower <DURATION>',
+      agent: '--agent',
     },
     follow: {
       next: ({ id }) => ({ id }),
@@ -89,8 +94,9 @@ function lineOf(seen: TailResult['requests'][number]): string {
   const time = new Date(seen.at).toISOString().slice(11);
   const outcome = `${seen.status} ${seen.cache.padEnd(5)} ${span(seen.waitMs).padStart(6)} ${bytes(seen.bytes).padStart(8)}`;
   const cause = seen.cause === null ? '' : `  (${seen.cause})`;
+  const agent = typeof seen.agent === 'string' ? `  ${JSON.stringify(seen.agent)}` : '';
   return printable(
-    `${time} ${seen.pop} ${outcome}  ${seen.network || '-'} ${seen.method} ${seen.url}${cause}`,
+    `${time} ${seen.pop} ${outcome}  ${seen.network || '-'} ${seen.method} ${seen.url}${cause}${agent}`,
   );
 }
 

@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import {
   RANKINGS,
+  SENDERS,
   TOP_ROWS_MAX,
   TOP_SPAN_MAX_MS,
 } from '../../../../protocol/admin/monitoring/request-messages.ts';
@@ -21,6 +22,16 @@ const sums = {
   waitMs: number('Sum of the times to the first byte, ms'),
 };
 
+const SUBJECTS = ['urls', ...SENDERS] as const;
+const TITLES = { urls: 'URL', clients: 'client', networks: 'network', agents: 'user agent' };
+
+const figures = {
+  ...sums,
+  errorCause: nullable(text('Status and source of a recent error; the wording may change')),
+  missCause: nullable(text('Why a recent request without an error was no hit; the wording may change')),
+  pops: list(v.string(), 'Names of the PoPs at which it ranks, and whose figures are summed'),
+};
+
 const params = v.strictObject({
   by: v.optional(
     choice(RANKINGS, 'Order; `errors` puts 5xx before 4xx, and `time` is the sum of all waits'),
@@ -32,20 +43,26 @@ const params = v.strictObject({
     300_000,
   ),
   limit: v.optional(integer(1, TOP_ROWS_MAX, 'Maximum number of rows'), 20),
+  of: v.optional(choice(SUBJECTS, 'What to rank; `match` then applies to its names'), 'urls'),
 });
 
 const result = v.object({
-  by: choice(RANKINGS, 'Order of `urls`'),
+  of: v.optional(choice(SUBJECTS, 'What is ranked')),
+  by: choice(RANKINGS, 'Order of `urls` or `senders`'),
   spanMs: count('Time covered, ms; up to a minute more is included'),
   urls: list(
-    v.object({
-      ...shownUrlFields,
-      ...sums,
-      errorCause: nullable(text('Status and source of a recent error; the wording may change')),
-      missCause: nullable(text('Why a recent request without an error was no hit; the wording may change')),
-      pops: list(v.string(), 'Names of the PoPs at which it ranks, and whose figures are summed'),
-    }),
+    v.object({ ...shownUrlFields, ...figures }),
     'Highest first. Under load, the figures are estimates',
+  ),
+  senders: v.optional(
+    list(
+      v.object({
+        site: shownUrlFields.site,
+        name: text('Address or network as `from` spells it, or user agent; empty if there is none'),
+        ...figures,
+      }),
+      'The same for clients, networks or user agents',
+    ),
   ),
   totals: v.pipe(v.object(sums), v.description('Sums over all URLs of the selected sites and PoPs')),
   ...gaps,
@@ -59,27 +76,45 @@ interface Needs {
 }
 
 export const top = method({
-  summary: 'Show the URLs that fail, miss or cost most, at all PoPs',
+  summary: 'Show the URLs or clients that fail, miss or cost most',
   rights: 'read',
   params,
   result,
   command: {
     section: 'monitoring',
-    options: { by: '--by <ORDER>', ...SCOPE_OPTIONS, spanMs: '--last <DURATION>', limit: '--limit <N>' },
+    options: {
+      of: '--of <WHAT>',
+      by: '--by <ORDER>',
+      ...SCOPE_OPTIONS,
+      spanMs: '--last <DURATION>',
+      limit: '--limit <N>',
+    },
   },
 
   run: (query, { monitor }: Needs) => monitor.top(query),
 
   print(found) {
-    const { by, urls, totals } = found;
-    const titles = ['>requests', '>sent', '>misses', '>4xx', '>5xx', '>wait', 'at', 'URL', 'cause'];
-    const rows = urls.map((row) => cellsOf(row, by));
+    const { of = 'urls', by, urls, senders = [], totals } = found;
+    const titles = [
+      '>requests',
+      '>sent',
+      '>misses',
+      '>4xx',
+      '>5xx',
+      '>wait',
+      'at',
+      ...(of === 'urls' ? [TITLES.urls, 'cause'] : ['site', TITLES[of]]),
+    ];
+    const rows = [
+      ...urls.map((row) => [...cellsOf(row), row.url, causeOf(row, by)]),
+      ...senders.map((row) => [...cellsOf(row), row.site, row.name || null]),
+    ];
     return [
       totalLine(found),
       ...(rows.length > 0
         ? ['', table(titles, rows)]
         : totals.requests > 0
-          ? ['No URL is in this ranking.']
+          ? [`No ${TITLES[of]} is in this ranking.`]
           : []),
       ...(by !== 'errors' && totals.serverErrors > 0 ? ['`--by errors` shows the URLs that fail.'] : []),
       ...gapLines(found),
@@ -95,7 +130,9 @@ function totalLine({ spanMs, totals: { requests, misses, clientErrors, serverErr
   return requests > 0 ? `${start}: ${missed} misses, ${refused} 4xx, ${failed} 5xx.` : `${start}.`;
 }
 
-const cellsOf = (row: TopResult['urls'][number], by: TopResult['by']): TableCell[] => [
+type Figures = Omit<TopResult['urls'][number], 'url'>;
+
+const cellsOf = (row: Figures): TableCell[] => [
   row.requests,
   bytes(row.bytes),
   row.misses,
@@ -103,6 +140,7 @@ const cellsOf = (row: TopResult['urls'][number], by: TopResult['by']): TableCell
   row.serverErrors,
   span(row.waitMs / Math.max(1, row.requests)),
   row.pops.length > NAMED_MAX ? counted(row.pops.length, 'PoP') : row.pops.join(','),
-  row.url,
-  by === 'misses' ? (row.missCause ?? row.errorCause) : (row.errorCause ?? row.missCause),
 ];
+
+const causeOf = ({ missCause, errorCause }: Figures, by: TopResult['by']): string | null =>
+  by === 'misses' ? (missCause ?? errorCause) : (errorCause ?? missCause);

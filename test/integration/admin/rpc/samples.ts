@@ -591,6 +591,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
         site: 'www',
         url: HOSTILE,
         network: '192.0.2.0',
+        agent: HOSTILE,
         method: 'GET',
         status: 500,
         cache: 'pass',

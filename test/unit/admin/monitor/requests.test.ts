@@ -30,6 +30,7 @@ const request = (url: string, status = 200, source: Source = { kind: 'hit' }, si
   address: '192.0.2.7',
   method: 'GET',
   url,
+  head: { rawHeaders: ['User-Agent', 'curl/8'] },
   served: { status, bytes: 10, source },
   waitMs: 1,
 });
@@ -75,7 +76,7 @@ describe('A shown URL', () => {
       fc.property(fc.string({ unit: 'binary', maxLength: 700, size: 'max' }), (url) => {
         const { tap, tail } = tapped();
         tail();
-        tap.add({ ...request(url), address: url }, 0);
+        tap.add({ ...request(url), address: url, head: { rawHeaders: ['user-agent', url] } }, 0);
         const report = tail();
         expect(TAIL_PROTOCOL.reply.decode(TAIL_PROTOCOL.reply.encode(report))).toEqual(report);
       }),
@@ -84,6 +85,26 @@ describe('A shown URL', () => {
 });
 
 describe('The rankings', () => {
+  it.each([
+    [true, 'clients', ['192.0.2.7 2', '2001:db8:1:2::/64 1', '192.0.2.8 1']],
+    [false, 'clients', ['192.0.2.0/24 3', '2001:db8:1::/48 1']],
+    [true, 'networks', ['192.0.2.0/24 3', '2001:db8:1::/48 1']],
+    [true, 'agents', ['curl/8 3', 'app (…) 1']],
+  ] as const)('with addresses kept (%s) name the %s', (keepsAddresses, of, expected) => {
+    const seen = new SeenRequests(keepsAddresses);
+    const tap = new RequestTap(seen, clock);
+    for (const address of ['192.0.2.7', '::ffff:192.0.2.7', '2001:db8:1:2::9'])
+      tap.add({ ...request('h/'), address }, 0);
+    const head = { rawHeaders: ['user-agent', 'app (550e8400-e29b-41d4-a716-446655440000)'] };
+    tap.add({ ...request('h/'), address: '192.0.2.8', head }, 0);
+    const { rows } = seen.senders[of].read(
+      { by: 'bytes', site: null, match: '', spanMs: 60_000 },
+      () => true,
+      0,
+    );
+    expect(rows.map(({ url, requests }) => `${url} ${requests}`)).toEqual(expected);
+  });
+
   it('count each failure of one URL among a flood of hits and 404s, and keep the URL of a small site', () => {
     const { tap, top } = tapped();
     tap.add(request('small/', 200, { kind: 'hit' }, 'small'), 0);
