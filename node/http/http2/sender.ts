@@ -20,7 +20,7 @@ import {
 import { NO_TABLE } from './hpack.ts';
 import { Pace, RECORD_BYTES } from './pace.ts';
 import type { QueuedFrame, Stream } from './stream.ts';
-import { Turns } from './turns.ts';
+import { StreamTurns } from './turns.ts';
 
 /** Payload of the frames of an extent, bytes. Each then fills one TLS record. */
 const RECORD_PAYLOAD = RECORD_BYTES - FRAME_HEADER_BYTES;
@@ -49,7 +49,7 @@ export class Sender {
   readonly #onSent: OnSent;
   /** The frames of the next write. */
   #frames: OutgoingFrame[] = [];
-  readonly #turns = new Turns();
+  readonly #turns = new StreamTurns();
   /** Only connections with priorities need one. */
   #pace: Pace | undefined;
   #isWriting = false;

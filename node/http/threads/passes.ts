@@ -30,7 +30,7 @@ type Names = Pick<EdgeContext, 'options' | 'via' | 'pop'>;
 type Deps = Pick<World, 'clock' | 'log' | 'metrics'>;
 
 /** Passes requests on to the origin from an HTTP thread, if their responses cannot be stored. */
-export class Passes {
+export class ThreadPasses {
   /** Resources that the main thread must take back, because a response could have been stored, or was large. */
   readonly returned = new Set<Key16>();
   readonly #context: Names & Pick<EdgeContext, 'streams'>;

@@ -19,7 +19,7 @@ import { type Parts, receive } from '../request-path.ts';
 import { parseRanges } from '../semantics/ranges.ts';
 import { waitOf } from '../waits.ts';
 import type { PassedUrls } from './passed-urls.ts';
-import type { Passes } from './passes.ts';
+import type { ThreadPasses } from './passes.ts';
 import type { Relay } from './relay.ts';
 import type { RelayQueue } from './relay-queue.ts';
 import type { RequestLog } from './request-log.ts';
@@ -37,7 +37,7 @@ export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'excha
   /** See `Fills.shared`. */
   readonly fills: SharedCounts;
   readonly hits: StoredHits | undefined;
-  readonly passes: Passes | undefined;
+  readonly passes: ThreadPasses | undefined;
   readonly picker: Picker;
   readonly relay: Relay;
   readonly queue: RelayQueue;
@@ -203,7 +203,7 @@ const isLongRead = ({ range }: EdgeRequest, { size }: SlicedFile): boolean =>
 
 async function pass(
   { context, delivery, log }: ThreadParts,
-  passes: Passes,
+  passes: ThreadPasses,
   exchange: OpenExchange,
 ): Promise<void> {
   const { client, at, startedAt, response } = exchange;

@@ -35,7 +35,7 @@ import { ChangeCounters } from './change-counters.ts';
 import { type ConnectionTable, countsOf } from './connection-counts.ts';
 import type { LinkEnd } from './link.ts';
 import { PassedUrls } from './passed-urls.ts';
-import { Passes } from './passes.ts';
+import { ThreadPasses } from './passes.ts';
 import { Relay } from './relay.ts';
 import { RelayQueue } from './relay-queue.ts';
 import { RequestLog, type RequestLogRow, type SliceLogRow } from './request-log.ts';
@@ -88,7 +88,7 @@ export interface WorkerReport extends ThreadReport {
   readonly served: readonly RequestLogRow[];
   readonly slices: readonly SliceLogRow[];
   readonly tapped: TapBatch;
-  /** See `Passes.returned`. */
+  /** See `ThreadPasses.returned`. */
   readonly returned: readonly Key16[];
   readonly relayed: number;
   /** Whether no request has begun, and none is in progress. */
@@ -178,7 +178,11 @@ export class HttpWorker {
         new StoredHits({ self: store.self, context, view, changes, copies, relay, log: requests }),
       passes:
         data.origin &&
-        new Passes(data, data.origin, countsOf(quotas.fetches, number), { clock, log, metrics: counts }),
+        new ThreadPasses(data, data.origin, countsOf(quotas.fetches, number), {
+          clock,
+          log,
+          metrics: counts,
+        }),
       delivery,
       relay,
       queue: new RelayQueue(clock, relay, exchanges.quotas.fetches, data.connections.rows.length),
