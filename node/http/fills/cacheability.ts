@@ -19,7 +19,7 @@ import { isUnlocked, PASS_MS, type UrlRecords, VARIANTS_MAX } from './url-record
 // count toward a pattern (`patternOf`). Two such responses in a row stop prefetches for the pattern.
 //
 // - These records never make a response storable, and similar URLs have no effect on the lock.
-// - A response turns off only the lock of its own *queue*. That of anonymous requests has the empty name.
+// - A response turns off only the lock of its own *collapse group*. That of anonymous requests has the empty name.
 // - A 404 or a failure of the origin leaves the lock on, because the file may appear at any moment, with a crowd waiting.
 // - The errors that clients get do not count against a pattern, because any client can request URLs that do not exist.
 
@@ -65,10 +65,10 @@ export class Cacheability {
       [record.notReusable, record.wasReusable] = [undefined, false];
   }
 
-  /** Records a response that may be reused, which turns the lock of its queue on. */
-  reusable(resolved: Resolved, queue: string): void {
-    this.#records.get(resolved.key16).notReusable?.delete(queue);
-    if (queue !== '') return;
+  /** Records a response that may be reused, which turns the lock of its collapse group on. */
+  reusable(resolved: Resolved, group: string): void {
+    this.#records.get(resolved.key16).notReusable?.delete(group);
+    if (group !== '') return;
     this.#setStreak(resolved, CREDIT);
     this.wasReusable(resolved);
   }
@@ -93,15 +93,15 @@ export class Cacheability {
   }
 
   /** Records a response that the origin does not let others reuse. */
-  notReusable(resolved: Resolved, queue: string, status: number): void {
+  notReusable(resolved: Resolved, group: string, status: number): void {
     if (isDistress(status)) return;
     const at = this.#clock.monotonic();
     const record = this.#records.edit(resolved.key16);
     record.site = resolved.site.id;
     record.notReusable ??= new BoundedMap(VARIANTS_MAX);
-    const unlocks = status !== 404 || isUnlocked(record, queue);
-    record.notReusable.set(queue, { at, until: at + (status < 400 ? REMEMBER_MS : PASS_MS), unlocks });
-    if (status < 400 && queue === '') this.refused(resolved);
+    const unlocks = status !== 404 || isUnlocked(record, group);
+    record.notReusable.set(group, { at, until: at + (status < 400 ? REMEMBER_MS : PASS_MS), unlocks });
+    if (status < 400 && group === '') this.refused(resolved);
   }
 
   /** Counts a response against the pattern of its URL. */
@@ -129,8 +129,8 @@ export class Cacheability {
   isFutile(resource: Resource): boolean {
     const { notReusable, wasReusable } = this.#records.get(resource.key16);
     const now = this.#clock.monotonic();
-    for (const [queue, { until }] of notReusable ?? [])
-      if (now < until && (queue === '' || !wasReusable)) return true;
+    for (const [group, { until }] of notReusable ?? [])
+      if (now < until && (group === '' || !wasReusable)) return true;
     return this.#streakOf(resource) >= STREAK_MAX;
   }
 

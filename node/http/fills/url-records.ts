@@ -28,7 +28,7 @@ export interface UrlRecord {
   whyUncacheable?: Uncacheable | undefined;
   /** Whether it has had a response that others could reuse, which need not be its last one. */
   wasReusable?: boolean;
-  /** The last response of each queue that could not be reused, and whether it has turned the lock off; see `Cacheability`. */
+  /** The last response of each collapse group that could not be reused, and whether it has turned the lock off. */
   notReusable?:
     | BoundedMap<string, { readonly at: number; readonly until: number; readonly unlocks: boolean }>
     | undefined;
@@ -85,13 +85,13 @@ export class UrlRecords {
   }
 }
 
-/** Whether the requests of a queue do not wait for each other (hit-for-miss). */
-export const isUnlocked = ({ notReusable }: UrlRecord, queue: string): boolean =>
-  notReusable?.get(queue)?.unlocks === true;
+/** Whether the requests of a collapse group do not wait for each other (hit-for-miss). */
+export const isUnlocked = ({ notReusable }: UrlRecord, group: string): boolean =>
+  notReusable?.get(group)?.unlocks === true;
 
 /** Like `isUnlocked`, if the response that has shown this is recent. */
-export const isPassed = (record: UrlRecord, queue: string, now: number): boolean =>
-  isUnlocked(record, queue) && now < (record.notReusable?.get(queue)?.at ?? 0) + PASS_MS;
+export const isPassed = (record: UrlRecord, group: string, now: number): boolean =>
+  isUnlocked(record, group) && now < (record.notReusable?.get(group)?.at ?? 0) + PASS_MS;
 
 /** Returns the last size of a file that has recently changed it. */
 export const growingSizeOf = ({ growth }: UrlRecord, now: number): number | undefined =>

@@ -44,7 +44,8 @@ export type Left = Fill | 'again' | 'unsent' | 'nothing';
 export interface Pass {
   readonly miss: Miss;
   readonly sent: PersonalRequest;
-  readonly queue: string;
+  /** See `collapseGroupOf`. */
+  readonly group: string;
   /** Whether its response tells nothing about other requests, so that it neither waits nor lets others wait. */
   readonly isSolitary: boolean;
   /** Releases the requests that wait. Only the first call counts. */
@@ -265,7 +266,7 @@ export class PassSender {
   }
 
   #stored(
-    { miss, sent, queue, leave }: Pass,
+    { miss, sent, group, leave }: Pass,
     fetched: Fetched,
     policy: CachePolicy,
     cancel: () => void,
@@ -281,15 +282,15 @@ export class PassSender {
     void fill.done.then((replica) => {
       if (replica && isParticular(replica.variant)) void fills.commonVariants.consider(sent, replica);
     });
-    if (queue !== '' && policy.lifetimeMs > 0) fills.cacheability.reusable(resolved, queue);
-    else if (queue !== '') fills.cacheability.notReusable(resolved, queue, response.status);
+    if (group !== '' && policy.lifetimeMs > 0) fills.cacheability.reusable(resolved, group);
+    else if (group !== '') fills.cacheability.notReusable(resolved, group, response.status);
     leave(fill);
     return outcomes.replyOf(miss, wanted, { fill, leader: true });
   }
 
   /** Records what a response that stays out of the store has shown. The client must read the returned one. */
   #learn(pass: Pass, fetched: Fetched, policy: CachePolicy, why: NotStored | undefined): OriginResponse {
-    const { miss, sent, queue, isSolitary } = pass;
+    const { miss, sent, group, isSolitary } = pass;
     const { fills, markers } = this.#parts;
     const { request, resolved } = miss.exchange;
     const { response } = fetched;
@@ -317,7 +318,7 @@ export class PassSender {
     if (isWithheld(why) && (status < 300 || request.cookies.length === 0))
       return this.#mark(pass, fetched, policy);
     markers.end(resolved);
-    fills.cacheability.notReusable(resolved, queue, status);
+    fills.cacheability.notReusable(resolved, group, status);
     return response;
   }
 
@@ -331,8 +332,8 @@ export class PassSender {
     return markers.leave(exchange, fetched, policy, (length) => {
       pass.leave(length === undefined ? 'nothing' : 'again');
       if (length === undefined)
-        return fills.cacheability.notReusable(resolved, pass.queue, fetched.response.status);
-      fills.cacheability.reusable(resolved, pass.queue);
+        return fills.cacheability.notReusable(resolved, pass.group, fetched.response.status);
+      fills.cacheability.reusable(resolved, pass.group);
       const copy = copyAfterMarker(this.#context, resolved, length);
       // Peers count their failures, and the marker serves the next client.
       if (copy) fills.complete(copy).catch(ignore);

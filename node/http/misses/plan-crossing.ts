@@ -34,7 +34,9 @@ export function planCrossing(
   if (!losesCookies && (stored || !request.mustRestore)) return 'reduced';
   // Without its cookies, the request would be in the anonymous lane. A 404 without a lifetime leaves the lock on.
   const isUnshareable =
-    isUnlocked(record, queueOf(request)) || isUnlocked(record, '') || record.whyUncacheable === 'freshness';
+    isUnlocked(record, collapseGroupOf(request)) ||
+    isUnlocked(record, '') ||
+    record.whyUncacheable === 'freshness';
   if (!stored && isUnshareable && !isWithheld(record.whyUncacheable)) return 'unchanged';
 
   return ({ marker, isPaused, expected }) => {
@@ -54,8 +56,11 @@ export function planCrossing(
 export const losesPersonalCookies = ({ request, resolved }: ResolvedRequest): boolean =>
   hasPersonalCookies(request.lines, resolved.effectiveRules.settings.key?.cookies ? ['cookie'] : []);
 
-/** Names the requests of a URL whose responses turn the lock on and off for each other; see `Cacheability`. */
-export function queueOf({ lane, lines, cookies, sessionCookies }: EdgeRequest): string {
+/**
+ * Returns the collapse group of a request. An uncacheable response stops collapsing only for requests with the same kind of
+ * cookies and the same unknown headers; see `Cacheability`.
+ */
+export function collapseGroupOf({ lane, lines, cookies, sessionCookies }: EdgeRequest): string {
   if (lane !== 'personal' || cookies.length === 0) return unknownPartOf(lines);
   return (sessionCookies.length > 0 ? 'sessions' : 'visitors') + unknownPartOf(lines);
 }

@@ -14,7 +14,7 @@ import type { Crossings } from './crossings.ts';
 import { missOf } from './miss.ts';
 import type { PassParts } from './pass-sender.ts';
 import type { Passes } from './passes.ts';
-import { queueOf } from './plan-crossing.ts';
+import { collapseGroupOf } from './plan-crossing.ts';
 import { unattended } from './unattended.ts';
 
 type Parts = PassParts & { readonly crossings: Crossings; readonly passes: Passes };
@@ -46,7 +46,7 @@ export class Renewals {
     const { request, resolved } = exchange;
     const isFutile =
       request.lane === 'personal' &&
-      this.#parts.fills.records.get(resolved.key16).notReusable?.has(queueOf(request));
+      this.#parts.fills.records.get(resolved.key16).notReusable?.has(collapseGroupOf(request));
     if (isFutile || request.directives.has('no-store')) return undefined;
     const sent = await this.#parts.crossings.requestOf(exchange, stored);
     return carriesSession(sent, stored.names) ? undefined : sent;
