@@ -192,7 +192,7 @@ export interface TrainingWorker {
   train(
     series: readonly Series[],
     options: { readonly seed: number; readonly windows: number; readonly initial: Float64Array | undefined },
-  ): Pick<SavedNetwork, 'parameters' | 'trial'>;
+  ): { readonly parameters: SavedNetwork['parameters']; readonly backtest: NetworkEvaluation };
 }
 
 const number = v.pipe(v.number(), v.finite());
@@ -205,6 +205,7 @@ export const SAVED_NETWORK = v.strictObject({
   ),
   /** Demand time of its training, ms. */
   trainedAt: number,
+  /** Its backtest. The name is part of the stored record. */
   trial: v.strictObject({ series: number, without: number, with: number }),
 });
 export type SavedNetwork = v.InferOutput<typeof SAVED_NETWORK>;
@@ -218,7 +219,7 @@ export interface NetworkStatus {
   readonly state: 'none' | 'in-use' | 'training';
   /** Demand time of the training of the network in use, ms. */
   readonly trainedAt: number | undefined;
-  readonly trial: NetworkEvaluation | undefined;
+  readonly backtest: NetworkEvaluation | undefined;
   /** Trainings since the start, by outcome. */
   readonly adopted: number;
   readonly refused: number;
@@ -281,7 +282,7 @@ export class NetworkTrainer {
 
   get status(): NetworkStatus {
     const state = this.#training ? 'training' : this.#saved ? 'in-use' : 'none';
-    return { state, trainedAt: this.#saved?.trainedAt, trial: this.#saved?.trial, ...this.#outcomes };
+    return { state, trainedAt: this.#saved?.trainedAt, backtest: this.#saved?.trial, ...this.#outcomes };
   }
 
   /**
@@ -320,7 +321,7 @@ export class NetworkTrainer {
       if (this.#closed) return;
       this.#thread = startThread<TrainingWorker>(import.meta.url, './worker', { heapMb: HEAP_MB });
       const options = { seed: random.uint32(), windows: this.#windows, initial: this.parameters };
-      const { parameters, trial: backtest } = await this.#thread.remote.train(series, options);
+      const { parameters, backtest } = await this.#thread.remote.train(series, options);
       const better = backtest.series > 0 && backtest.with < (1 - GAIN) * backtest.without;
       const outcome = better ? 'adopted' : 'refused';
       this.#outcomes[outcome] += 1;

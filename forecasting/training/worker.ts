@@ -16,7 +16,7 @@ const worker: TrainingWorker = {
     const random = seededRandom(seed);
     const seen = series.map(({ values }) => Float64Array.from(values.slice(0, -EVALUATION_HOURS), count));
     const parameters = trainNetwork(initial ?? freshNetwork(random), seen, windows, random);
-    return { parameters, trial: evaluateNetwork(series.slice(0, BACKTEST_SERIES_MAX), parameters) };
+    return { parameters, backtest: evaluateNetwork(series.slice(0, BACKTEST_SERIES_MAX), parameters) };
   },
 };
 

@@ -209,18 +209,18 @@ async function apply(subject: Subject, options: ApplyOptions, io: CommandIo): Pr
         ]);
       }
     },
-    tried(trial) {
+    tried(canary) {
       stopListening();
-      print(io.stdout, canaryLines(trial));
+      print(io.stdout, canaryLines(canary));
     },
   };
-  const { dryRun = false, force = false, trial = CANARY_MS, wait: waitMs = WAIT_MS } = options;
+  const { dryRun = false, force = false, trial: canaryMs = CANARY_MS, wait: waitMs = WAIT_MS } = options;
   const steps = {
     clock: systemClock,
     dryRun,
     force,
     accepts: subject.asks ? () => agrees('Accept these risks?', io) : undefined,
-    canaryMs: options.now ? undefined : trial,
+    canaryMs: options.now ? undefined : canaryMs,
     wantsCanary: options.trial !== undefined || options.on !== undefined,
     isUrgent: options.now === true,
     waitMs,

@@ -65,7 +65,7 @@ export interface ApplyProgress {
   planned(plan: ChangePlan, version: number | null): void;
   /** `report` is undefined at the start. */
   trying(pop: string, durationMs: number, report?: CanaryReport): void;
-  tried(trial: CanaryRun): void;
+  tried(canary: CanaryRun): void;
 }
 
 /** Takes a change through its steps, and closes the target. Nothing has changed if it throws. */
@@ -146,15 +146,15 @@ function* steps(target: ApplyTarget, options: ApplyRunOptions, progress: ApplyPr
 
   // 3: the canary.
   const { canaryMs, wantsCanary } = options;
-  const trial =
+  const canary =
     changesSites && (needsCanary || wantsCanary) && canaryMs !== undefined
       ? yield* runCanary(target, canaryMs, options, progress)
       : null;
-  if (trial) progress.tried(trial);
-  if (trial?.state === 'failed') return { outcome: 'rolled-back', ...result, trial };
+  if (canary) progress.tried(canary);
+  if (canary?.state === 'failed') return { outcome: 'rolled-back', ...result, trial: canary };
 
   // 4: the acknowledgments. A renewal comes first, because PoPs with expired certificates have no peers.
-  const warnings = trial ? hitWarnings(trial) : [];
+  const warnings = canary ? hitWarnings(canary) : [];
   const renewed = yield* wait(
     target.renew().catch((error: unknown) => {
       warnings.push(`certificates were not renewed: ${coded(error).message}`);
@@ -167,7 +167,7 @@ function* steps(target: ApplyTarget, options: ApplyRunOptions, progress: ApplyPr
     outcome,
     ...result,
     ...committed,
-    trial,
+    trial: canary,
     renewed,
     warnings: [...plan.warnings, ...warnings, ...committed.warnings],
   };

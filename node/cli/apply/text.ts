@@ -112,7 +112,7 @@ export function canaryLines({ pop, state, elapsedMs, before, during, reasons }: 
 }
 
 export function outcomeLines(result: RunResult, file: string): string[] {
-  const { outcome, version, unverified, missing, renewed, trial } = result;
+  const { outcome, version, unverified, missing, renewed, trial: canary } = result;
   const acknowledged = result.acknowledged.map((name) =>
     unverified.includes(name) ? `${name} (unverified)` : name,
   );
@@ -134,7 +134,7 @@ export function outcomeLines(result: RunResult, file: string): string[] {
       return ['Refused: nothing was changed. If you accept these risks, add --force.'];
     case 'rolled-back':
       return [
-        `Rolled back: ${trial?.pop} serves ${version === null ? 'the previous sites' : subject} again.`,
+        `Rolled back: ${canary?.pop} serves ${version === null ? 'the previous sites' : subject} again.`,
         `Correct ${file}. If this effect is intended, add --now.`,
       ];
     case 'applied':

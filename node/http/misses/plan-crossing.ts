@@ -11,9 +11,9 @@ import type { Finding } from './markers.ts';
  * - `unchanged`: as it came. `alone` also waits for no other pass, because it could not use a marker.
  * - `reduced`: without what the rules remove from its key.
  * - `stripped`: also without its cookies, by the operator's word.
- * - `compared`: likewise, and the response must match the marker. `trial` is the first such attempt for a URL.
+ * - `compared`: likewise, and the response must match the marker. `unproven` is the same before any has matched.
  */
-export type MissForm = 'unchanged' | 'alone' | 'reduced' | 'stripped' | 'compared' | 'trial';
+export type MissForm = 'unchanged' | 'alone' | 'reduced' | 'stripped' | 'compared' | 'unproven';
 
 /** The stored response that a request selects. */
 export type Selection = Pick<StoredResponse, 'names' | 'status'> | undefined;
@@ -49,7 +49,7 @@ export function planCrossing(
     if (isPaused && (marker || !isShared)) return request.sessionCookies.length > 0 ? 'alone' : 'unchanged';
     if (isRuled && (!marker || marker.isMatched || isShared)) return 'stripped';
     if (!expected) return 'unchanged';
-    return isRuled || marker?.isMatched ? 'compared' : 'trial';
+    return isRuled || marker?.isMatched ? 'compared' : 'unproven';
   };
 }
 

@@ -24,7 +24,7 @@ const log: Log = {
 const metrics = { count: () => undefined, gauge: () => undefined, observe: () => undefined };
 const HOUR = 3_600_000;
 const NOW = 400 * HOUR;
-const TRIAL = { series: 1, without: 2, with: 1 };
+const BACKTEST = { series: 1, without: 2, with: 1 };
 
 /** Counts from the logistic map, which no linear model can predict. */
 const ruled = (): Series[] =>
@@ -70,7 +70,7 @@ describe('NetworkTrainer', () => {
     await training;
     const { status, parameters: network } = first;
     expect(status).toMatchObject({ state: 'in-use', trainedAt: NOW, adopted: 1 });
-    expect(status.trial?.with).toBeLessThan(0.7 * (status.trial?.without ?? 0));
+    expect(status.backtest?.with).toBeLessThan(0.7 * (status.backtest?.without ?? 0));
     // The neural network should be selected for the nonlinear series, but not for a plain daily curve.
     const empty = { start: 336 * HOUR, stepMs: 60_000, values: [] };
     const curve = Float64Array.from({ length: 336 }, (_, t) => 1000 + 300 * Math.sin((t / 12) * Math.PI));
@@ -86,11 +86,11 @@ describe('NetworkTrainer', () => {
 
     const second = await open();
     expect(second.parameters).toEqual(network);
-    expect(second.status).toMatchObject({ state: 'in-use', trainedAt: NOW, trial: status.trial });
+    expect(second.status).toMatchObject({ state: 'in-use', trainedAt: NOW, backtest: status.backtest });
   });
 
   it('trains again after a day', async () => {
-    const saved = { parameters: freshNetwork(seededRandom(2)), trainedAt: NOW, trial: TRIAL };
+    const saved = { parameters: freshNetwork(seededRandom(2)), trainedAt: NOW, trial: BACKTEST };
     await database.table(NEURAL_NETWORK).put('network', saved);
     const trainer = await open();
     void trainer.consider(NOW + HOUR, source);
@@ -100,7 +100,7 @@ describe('NetworkTrainer', () => {
   });
 
   it('ignores a saved network of another shape', async () => {
-    const saved = { parameters: new Float64Array(3), trainedAt: NOW, trial: TRIAL };
+    const saved = { parameters: new Float64Array(3), trainedAt: NOW, trial: BACKTEST };
     await database.table(NEURAL_NETWORK).put('network', saved);
     warnings.length = 0;
     const trainer = await open();

@@ -185,16 +185,16 @@ export const accuracy = method({
 });
 
 function networkOf({ trainer }: Needs): Accuracy['network'] {
-  const { state, trainedAt, trial, adopted, refused, failed } = trainer.status;
+  const { state, trainedAt, backtest, adopted, refused, failed } = trainer.status;
   return {
     state,
     adopted,
     refused,
     failed,
     trainedAt: trainedAt ?? null,
-    triedOn: trial?.series ?? null,
-    errorWithout: trial?.without ?? null,
-    errorWith: trial?.with ?? null,
+    triedOn: backtest?.series ?? null,
+    errorWithout: backtest?.without ?? null,
+    errorWith: backtest?.with ?? null,
   };
 }
 

@@ -304,7 +304,7 @@ export class Slicer {
     );
     // Without a lifetime from the origin, the link may work only once, and its download could not continue.
     let isRepeatable = !isClient || (policy.isExplicit && policy.lifetimeMs > 0);
-    let trial: Promise<unknown> | undefined;
+    let probe: Promise<unknown> | undefined;
     let place: SlotClaim | undefined;
     const mayPause = (ms: number) => {
       // Another PoP reads slices for its client, and does not report when that client leaves.
@@ -316,9 +316,9 @@ export class Slicer {
       if (place) return true;
       if (isRepeatable) this.#pausedLimit.reject();
       else
-        trial ??= this.#repeats(file, request).then(
+        probe ??= this.#repeats(file, request).then(
           (result) => (isRepeatable = result),
-          () => (trial = undefined),
+          () => (probe = undefined),
         );
       return !isRepeatable;
     };
