@@ -4,6 +4,7 @@ import { codeOf } from '../../protocol/core/errors.ts';
 import { sum } from '../../protocol/core/math/sum.ts';
 import type { Table } from '../../protocol/core/ports/database.ts';
 import type { Random } from '../../protocol/core/ports/random.ts';
+import type { Thread } from '../../protocol/core/ports/threads.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import type { History } from '../../protocol/demand/history.ts';
 import { trimmed } from '../demand/history.ts';
@@ -11,7 +12,6 @@ import { NETWORK_LEAST, seasonalForecast } from '../demand/seasonal.ts';
 import { backward, forward, newStep, normalized, PARAMETERS, type Step } from '../models/recurrent.ts';
 import { valueAt } from '../models/vectors.ts';
 import type { Series } from '../series/series.ts';
-import { startThread, type Thread } from '../workers/thread.ts';
 
 /** Seasons of hourly series, in steps: day and week. */
 const DAY = 24;
@@ -186,7 +186,7 @@ export function trainingSeries(history: Pick<History, 'established' | 'series'>,
     .map(({ series }) => series);
 }
 
-/** The object that the training thread exposes, see `worker.ts`. */
+/** The object that the training thread exposes. */
 export interface TrainingWorker {
   /** Trains on all but the last day of hourly series, from `initial` or from scratch, and forecasts that day. */
   train(
@@ -212,6 +212,7 @@ export type SavedNetwork = v.InferOutput<typeof SAVED_NETWORK>;
 
 export interface NetworkTrainerDeps extends Pick<World, 'clock' | 'log' | 'metrics' | 'random'> {
   readonly table: Pick<Table<SavedNetwork>, 'get' | 'put'>;
+  startTrainingThread(): Thread<TrainingWorker>;
 }
 
 /** For `status` and `accuracy`. */
@@ -240,8 +241,6 @@ const REST_MS = 3_600_000;
 const SERIES_LEAST = 24;
 /** Minimum share by which a network must lower the error on hours that it has not seen. */
 const GAIN = 0.002;
-/** Heap of the training thread, MiB. */
-const HEAP_MB = 512;
 
 /**
  * Keeps one neural network for all series. Restores it from disk, trains a new one once a day in a thread of its own,
@@ -319,7 +318,7 @@ export class NetworkTrainer {
         return;
       }
       if (this.#closed) return;
-      this.#thread = startThread<TrainingWorker>(import.meta.url, './worker', { heapMb: HEAP_MB });
+      this.#thread = this.#deps.startTrainingThread();
       const options = { seed: random.uint32(), windows: this.#windows, initial: this.parameters };
       const { parameters, backtest } = await this.#thread.remote.train(series, options);
       const better = backtest.series > 0 && backtest.with < (1 - GAIN) * backtest.without;

@@ -1,6 +1,5 @@
 import { randomInt } from 'node:crypto';
 import type { ForecasterStatus } from '../../actors/forecasts/forecaster.ts';
-import { startPlanner } from '../../forecasting/planner/thread.ts';
 import type { Series } from '../../forecasting/series/series.ts';
 import { NetworkTrainer } from '../../forecasting/training/trainer.ts';
 import { OperatorHandler } from '../../protocol/admin/operator/handler.ts';
@@ -28,6 +27,7 @@ import type { ClusterDocuments } from '../cluster/documents.ts';
 import { type Identity, loadIdentity } from '../cluster/identity.ts';
 import { PurgeTokens } from '../cluster/purge-tokens.ts';
 import { type Config, type Endpoint, type Explained, isDefault } from '../config/config.ts';
+import { startPlanner, startTrainingThread } from '../forecasting/threads.ts';
 import { LogDemand } from '../http/demand.ts';
 import { writeCertificate } from '../http/transfer/certificate.ts';
 import { demandClock, systemClock } from '../platform/clock.ts';
@@ -163,7 +163,11 @@ async function build(wanted: Config, deps: DaemonDeps, clock: Clock, onClose: On
   await migrateIndexes(config.dataDir, world);
   const identity = await adoptStandalone(config, loaded, database, world, tryStart);
   for (const warning of identity.membership?.warnings ?? []) log.warn(warning);
-  const trainer = await NetworkTrainer.open({ ...world, table: database.table(NEURAL_NETWORK) });
+  const trainer = await NetworkTrainer.open({
+    ...world,
+    table: database.table(NEURAL_NETWORK),
+    startTrainingThread,
+  });
   const telemetry = await openTelemetry(config, identity, world, onClose);
   const origins = openOrigins(config, world, telemetry.tracer, onClose);
   const operatorHandler = new OperatorHandler();

@@ -1,4 +1,4 @@
-import type { Remote } from '../../forecasting/workers/thread.ts';
+import type { Remote } from '../../protocol/core/ports/threads.ts';
 
 /** Wraps an object of this thread in the interface of a worker, for tests with virtual time. */
 export function inProcess<T extends object>(object: T): Remote<T> {

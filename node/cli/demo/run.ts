@@ -1,5 +1,5 @@
-import type { Thread } from '../../../forecasting/workers/thread.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import type { Thread } from '../../../protocol/core/ports/threads.ts';
 import type { DaemonEvent } from '../../client/events.ts';
 import { bytes } from '../../platform/terminal.ts';
 import { type ClientResult, DemoClients, hasFailed } from './cluster/clients.ts';

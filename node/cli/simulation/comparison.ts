@@ -1,5 +1,5 @@
 import { availableParallelism } from 'node:os';
-import { startThread } from '../../../forecasting/workers/thread.ts';
+import { startThread } from '../../platform/threads.ts';
 import { WITHOUT_FORECASTS } from './foresight.ts';
 import type { PolicyOutcome, ReplayOptions } from './replay.ts';
 import type { Trace } from './trace.ts';

@@ -1,12 +1,13 @@
 import { randomBytes } from 'node:crypto';
 import * as Comlink from 'comlink';
-import { type Remote, startThread, type Thread } from '../../../forecasting/workers/thread.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16, PopId } from '../../../protocol/core/ids.ts';
+import type { Remote, Thread } from '../../../protocol/core/ports/threads.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { overlap } from '../../config/listeners.ts';
 import { publishReport } from '../../platform/thread-report.ts';
+import { startThread } from '../../platform/threads.ts';
 import type { AskHolders } from '../answers/holders.ts';
 import { keyOfText } from '../records/name.ts';
 import { ZoneTextRecords } from '../zones/text-records.ts';

@@ -1,6 +1,7 @@
-import { type Remote, startThread, type Thread } from '../../../forecasting/workers/thread.ts';
 import { coded, codeOf } from '../../../protocol/core/errors.ts';
+import type { Remote, Thread } from '../../../protocol/core/ports/threads.ts';
 import { publishReport } from '../../platform/thread-report.ts';
+import { startThread } from '../../platform/threads.ts';
 import type { ListenerPlan, ThreadState } from '../listeners/listeners.ts';
 import { totalsOf } from './connection-counts.ts';
 import type { CopySenderDeps } from './copy-sender.ts';

@@ -1,14 +1,15 @@
 import { randomBytes, X509Certificate } from 'node:crypto';
-import { startThread, type Thread } from '../../../forecasting/workers/thread.ts';
 import type { TransferRecord } from '../../../protocol/cluster/membership/peer-record.ts';
 import { coded, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash, PopId } from '../../../protocol/core/ids.ts';
 import type { ChunkRequest } from '../../../protocol/core/ports/blobs.ts';
+import type { Thread } from '../../../protocol/core/ports/threads.ts';
 import type { Transfers } from '../../../protocol/core/ports/transfers.ts';
 import { unlessCancelled, untilTick } from '../../../protocol/core/ports/waiting.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import type { Endpoint } from '../../config/units.ts';
 import { publishReport } from '../../platform/thread-report.ts';
+import { startThread } from '../../platform/threads.ts';
 import type { BlobPlace } from '../../storage/blobs/chunk-file.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
 import type { ServerOptions } from './server.ts';

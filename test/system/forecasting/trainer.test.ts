@@ -6,6 +6,7 @@ import { forecastDemand } from '../../../forecasting/demand/forecast.ts';
 import { freshNetwork } from '../../../forecasting/models/recurrent.ts';
 import type { Series } from '../../../forecasting/series/series.ts';
 import { NetworkTrainer, trainNetwork } from '../../../forecasting/training/trainer.ts';
+import { startTrainingThread } from '../../../node/forecasting/threads.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
 import { openLevel } from '../../../node/storage/level.ts';
 import { NEURAL_NETWORK } from '../../../node/storage/storage.ts';
@@ -53,7 +54,7 @@ afterEach(async () => {
 async function open(windows = 1_600): Promise<NetworkTrainer> {
   const table = database.table(NEURAL_NETWORK);
   const trainer = await NetworkTrainer.open(
-    { table, clock: systemClock, random: seededRandom(1), log, metrics },
+    { table, clock: systemClock, random: seededRandom(1), log, metrics, startTrainingThread },
     windows,
   );
   trainers.push(trainer);

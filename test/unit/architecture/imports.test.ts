@@ -37,7 +37,6 @@ const FOLDERS = [
   'forecasting/demand',
   'forecasting/signals',
   'forecasting/cold-start',
-  'forecasting/workers',
   'forecasting/training',
   'forecasting/planner',
   'actors/kernel',
@@ -56,6 +55,7 @@ const FOLDERS = [
   'actors/supervision',
   'node/config',
   'node/platform',
+  'node/forecasting',
   'node/cluster',
   'node/storage/disks',
   'node/storage/blobs/hashing',
@@ -149,13 +149,6 @@ const TIMED_BY_CLOCK = [
   'node/admin/rehearsal/',
 ];
 
-/** Files in pure folders that run threads. */
-const THREADS = new Set([
-  'forecasting/workers/thread.ts',
-  'forecasting/training/worker.ts',
-  'forecasting/planner/worker.ts',
-]);
-
 const IMPURE_MODULES =
   /^(libp2p|@libp2p\/|@chainsafe\/|level$|classic-level|undici|pino|prom-client|node:(fs|net|dgram|http|http2|tls|dns|child_process|timers|worker_threads|os|process))/;
 const IMPURE_CALLS =
@@ -230,8 +223,7 @@ describe('Source folders', () => {
 });
 
 describe('Pure folders', () => {
-  const isPure = ({ path }: Source) =>
-    FOLDERS.indexOf(dirname(path)) < FOLDERS.indexOf(FIRST_IMPURE) && !THREADS.has(path);
+  const isPure = ({ path }: Source) => FOLDERS.indexOf(dirname(path)) < FOLDERS.indexOf(FIRST_IMPURE);
 
   it('import no module that reaches the outside world', () => {
     const wrong = sources

@@ -5,9 +5,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { parentPort, workerData } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
-import { startThread, type Thread } from '../../../../forecasting/workers/thread.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import { type Random, seededRandom } from '../../../../protocol/core/ports/random.ts';
+import type { Thread } from '../../../../protocol/core/ports/threads.ts';
+import { startThread } from '../../../platform/threads.ts';
 import { bodyOf, type DemoFile, etagOf, SEGMENT_MS } from '../load/content.ts';
 
 /** Simulated latency and bandwidth of the origin, in real time. */

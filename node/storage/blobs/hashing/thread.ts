@@ -1,6 +1,7 @@
 import * as Comlink from 'comlink';
-import { startThread, type Thread } from '../../../../forecasting/workers/thread.ts';
+import type { Thread } from '../../../../protocol/core/ports/threads.ts';
 import { totalLength } from '../../../../protocol/core/total-length.ts';
+import { startThread } from '../../../platform/threads.ts';
 import { ChunkHasher, type Hasher } from './chunk-hasher.ts';
 import type { HashWorker } from './worker.ts';
 

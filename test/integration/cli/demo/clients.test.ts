@@ -2,13 +2,13 @@ import { createSocket, type Socket } from 'node:dgram';
 import type { AddressInfo } from 'node:net';
 import * as dnsPacket from 'dns-packet';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { Thread } from '../../../../forecasting/workers/thread.ts';
 import { type ClientResult, DemoClients } from '../../../../node/cli/demo/cluster/clients.ts';
 import { type Origin, startOrigin } from '../../../../node/cli/demo/cluster/origin.ts';
 import { demandTime, play } from '../../../../node/cli/demo/cluster/player.ts';
 import { DemoResolver, type NameServer, network } from '../../../../node/cli/demo/cluster/resolver.ts';
 import { type DemoFile, ExpectedContent } from '../../../../node/cli/demo/load/content.ts';
 import { DEMO_HOST } from '../../../../node/cli/demo/load/load.ts';
+import type { Thread } from '../../../../protocol/core/ports/threads.ts';
 import { freePort } from '../../../support/ports.ts';
 
 const files: DemoFile[] = Array.from({ length: 20 }, (_, i) => ({

@@ -4,29 +4,12 @@ import { type Transferable, Worker } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
 import { PresageError } from '../../protocol/core/errors.ts';
+import type { Remote, Thread } from '../../protocol/core/ports/threads.ts';
 
 /** Space for new objects. By default, V8 lets it grow to 128 MB of resident memory in every busy thread. */
 const YOUNG_MB = 24;
 /** Least size of each half of it. It cannot grow while that of the main thread is at its limit: see `tuneHeaps`. */
 const SEMI_SPACE_MB = 4;
-
-/** The methods of an object in a worker thread: each returns a promise. */
-export type Remote<T> = {
-  readonly [K in keyof T as T[K] extends (...args: never[]) => unknown ? K : never]: T[K] extends (
-    ...args: infer A
-  ) => infer R
-    ? (...args: A) => Promise<Awaited<R>>
-    : never;
-};
-
-/** A worker thread with the object that it exposes. */
-export interface Thread<T> {
-  /** When the thread exits, calls in progress and all later ones throw `WORKER_FAILED`. */
-  readonly remote: Remote<T>;
-  /** Never resolves. Throws `WORKER_FAILED` when the thread exits. */
-  readonly died: Promise<never>;
-  terminate(): Promise<void>;
-}
 
 export interface ThreadOptions {
   /** Maximum heap size, MiB. */

@@ -2,10 +2,15 @@ import { setPriority } from 'node:os';
 import { parentPort } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
+import { count } from '../../forecasting/demand/history.ts';
+import { freshNetwork } from '../../forecasting/models/recurrent.ts';
+import {
+  EVALUATION_HOURS,
+  evaluateNetwork,
+  type TrainingWorker,
+  trainNetwork,
+} from '../../forecasting/training/trainer.ts';
 import { seededRandom } from '../../protocol/core/ports/random.ts';
-import { count } from '../demand/history.ts';
-import { freshNetwork } from '../models/recurrent.ts';
-import { EVALUATION_HOURS, evaluateNetwork, type TrainingWorker, trainNetwork } from './trainer.ts';
 
 const LEAST_PRIORITY = 19;
 /** Maximum number of series that the evaluation forecasts: some seconds of one core. */

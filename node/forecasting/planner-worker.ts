@@ -1,7 +1,7 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
-import { Planner, type PlannerOptions } from './planner.ts';
+import { Planner, type PlannerOptions } from '../../forecasting/planner/planner.ts';
 
 if (parentPort !== null) {
   const yieldTurn = () => new Promise<void>((resolve) => setImmediate(resolve));
