@@ -197,7 +197,7 @@ export const LIMITS = {
   'peer.writes': limit(
     'count',
     '65,536',
-    '[Writes](caching.md#limits-of-writes) that an absent PoP has not been told of. The oldest are dropped, so it may serve those URLs until they expire.',
+    '[Writes](writes.md#limits-of-writes) that an absent PoP has not been told of. The oldest are dropped, so it may serve those URLs until they expire.',
   ),
   'peer.handshakes': limit(
     'count',
@@ -266,7 +266,7 @@ export const LIMITS = {
   'purge.writes': limit(
     'count',
     '4,096',
-    '[Writes](caching.md#limits-of-writes) that wait for their purge. With more, their site is purged softly.',
+    '[Writes](writes.md#limits-of-writes) that wait for their purge. With more, their site is purged softly.',
   ),
   'purge.rate': limit(
     'count',
