@@ -107,7 +107,11 @@ function announcerOf({ announcer, replicator, router }: ActorReferences, parts: 
       const flows = mergeFlows(own.flatMap((one) => announcedFlows(one, parts, demand.speed)));
       router.tell({ type: 'announced', flows: [...flows.values()] });
     },
-    announced: (announced) => void replicator.tell({ type: 'announced', announced }),
+    announced: (list) =>
+      parts.replication.announced(
+        list,
+        (announced) => void replicator.tell({ type: 'announced', announced }),
+      ),
   });
 }
 

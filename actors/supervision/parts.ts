@@ -13,7 +13,7 @@ import type { Streams } from '../../protocol/core/ports/streams.ts';
 import type { Replica, ReplicaSource } from '../../protocol/core/replica.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
 import type { Location } from '../../protocol/placement/location.ts';
-import type { ReplicaUtility } from '../../protocol/placement/replica-utility.ts';
+import type { AnnouncedFile, ReplicaUtility } from '../../protocol/placement/replica-utility.ts';
 import type { ReplicationKind } from '../../protocol/placement/replication-accounts.ts';
 import type { IssuedPurge } from '../../protocol/purge/invalidation/purge.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
@@ -142,6 +142,8 @@ export interface ReplicationOptions {
   readonly withParts?: boolean;
   /** Whether the origin must not be asked, unless a client's request has collapsed into this fetch. */
   readonly isPeersOnly?: boolean;
+  /** Whether only the parent or the origin is asked, because a holder sends any variant that it has. */
+  readonly skipsPeers?: boolean;
   /** Whether only this PoP knows the URL, so that it asks no other PoP to fetch it. */
   readonly isLocal?: boolean | undefined;
 }
@@ -158,13 +160,15 @@ export interface ReplicationPort extends WarmingSources {
   ): Promise<Replica | undefined>;
   /** Whether a key names a slice that the running download of a client will bring. Replicating it would transfer it twice. */
   isComing(site: Site, key: Replica['key']): Promise<boolean>;
+  /** Calls `order` with the announcements and the starts of their films, and again when more of these are known. */
+  announced(announced: readonly AnnouncedFile[], order: (files: readonly AnnouncedFile[]) => void): void;
   /** Reports a finished replication. The size of the replica includes its slices. */
   copied?(kind: ReplicationKind, replica: Replica): void;
   /** Whether other PoPs could serve a replica to their clients. */
   isShareable(replica: Replica): boolean;
 }
 
-export type Releasing = Pick<PreloadsDeps, 'tables' | 'downloads'>;
+export type Releasing = Pick<PreloadsDeps, 'tables' | 'downloads' | 'started'>;
 
 export type Certifying = Omit<RenewerDeps, 'name' | 'streams' | 'peers' | 'charter'>;
 

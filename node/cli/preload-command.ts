@@ -36,6 +36,7 @@ function addSubcommands(group: Command, io: CommandIo, exit: (code: number) => v
       'File with URLs or lines of sha256sum, - for standard input, or the URL of such a list, an index or a single file',
     )
     .option('--base <URL>', 'URL of the folder that the names in the file are relative to', folder)
+    .option('--segments', 'Load the whole film of each HLS or DASH playlist, in all renditions')
     .option('--at <TIME>', 'Deadline, ISO 8601, or from now: +2h. Loading starts immediately', time)
     .option('--region <REGION>', 'Only the PoPs of this region')
     .addOption(

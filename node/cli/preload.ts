@@ -31,6 +31,7 @@ export interface StartOptions extends WaitOptions {
   readonly at?: number;
   readonly region?: string;
   readonly keep: number;
+  readonly segments?: boolean;
   readonly dryRun?: boolean;
   readonly force?: boolean;
 }
@@ -42,13 +43,13 @@ export async function start(
   options: StartOptions,
   io: CommandIo,
 ): Promise<number> {
-  const { at, region, keep: keepMs, dryRun, force } = options;
+  const { at, region, keep: keepMs, segments, dryRun, force } = options;
   const list = /^https?:\/\//i.test(source)
     ? { index: source }
     : await upload(client, source, options.base, io);
   const result = await client.call(
     'release.start',
-    { ...list, at, region, keepMs, dryRun, force },
+    { ...list, at, region, keepMs, segments, dryRun, force },
     { timeoutMs: START_MS },
   );
   const waits = options.wait && result.started;

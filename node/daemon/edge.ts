@@ -7,6 +7,7 @@ import type { SiteId } from '../../protocol/core/ids.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { sliceOf } from '../../protocol/core/slices.ts';
 import { COUNTED_PER_SECOND, Sampler } from '../../protocol/demand/sampler.ts';
+import { variantHash, variantId } from '../../protocol/replication/catalogue/versions.ts';
 import { resourceHosts } from '../../protocol/sites/resources.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
@@ -126,6 +127,7 @@ export function createEdge(
       // A new replica without its first request would seem worthless, and a replica unused.
       const isCold = served.hit === 'miss' || served.hit === 'peer' || served.mirrored;
       if (isCold) pop.gains.served(served);
+      else if (served.preloaded) pop.gains.preloadUsed(served);
       const count = served.weight ?? (isCold ? 1 : sampler.weigh(now));
       if (count === 0) return;
       pop.routing.requestedBy(served.clientAddress ?? '', now);
@@ -136,6 +138,10 @@ export function createEdge(
     observeSlice: (seen) => void pop.observations.push(demandOfEdge(seen, names)),
     isExpectedWithin: (key16, periodMs) => store.utility.isExpectedWithin(key16, periodMs, demand.now()),
     isUnusedReplica: (key16) => store.utility.isUnusedReplica(key16),
+    isPreloaded: ({ key16, variant }) =>
+      index.catalogue.kept.ownersOf(variantId(key16, variantHash(variant))).length > 0,
+    hasSlices: (head, bytes) =>
+      index.catalogue.storedSlices(index.catalogue.describe(head), bytes).every(Boolean),
     fetchingAhead: (key16, done) => pop.gains.fetching(key16, done),
     prefetch: (parts) => void pop.actors().replicator.tell({ type: 'parts', parts }),
     watch: (requested, served) => indexUses.served(requested, served),

@@ -13,6 +13,9 @@ import type { FetchedAhead, ServedRequest } from '../http/cache/observation.ts';
 /** Number of fetches that are remembered until the first use of their replica. */
 const FETCHES_MAX = 20_000;
 
+/** Number of preloaded files whose first hit is remembered. */
+const PRELOADED_MAX = 65_536;
+
 /** Times are monotonic ms. */
 interface Fetch {
   readonly startedAt: number;
@@ -34,6 +37,8 @@ export class Gains {
   readonly #fetches = new BoundedMap<Key16, Fetch>(FETCHES_MAX);
   /** A replica stays unused until its first request is counted as demand. Further ones may come before that. */
   readonly #entered = new WeakSet<UnusedReplica>();
+  /** A renewal, or a read from disk, makes a preloaded response look unused again. */
+  readonly #usedPreloads = new BoundedMap<Key16, true>(PRELOADED_MAX);
 
   constructor(utility: Utility, world: Pick<World, 'clock' | 'demand'>) {
     this.#utility = utility;
@@ -70,6 +75,14 @@ export class Gains {
     const fetch = this.#fetches.get(key16)?.ended;
     const wasRevalidated = fetch?.bytes === 0 && fetch.size === size;
     if (!wasRevalidated) this.ledger.add(site, this.#world.clock.now(), { [`${kind}Bytes`]: size });
+  }
+
+  /** Enters the first hit on a preloaded file. It has saved at least the wait for the head of a miss. */
+  preloadUsed({ key16, site, hit, waitMs }: ServedRequest): void {
+    if (hit !== 'hit' || this.#usedPreloads.get(key16)) return;
+    this.#usedPreloads.set(key16, true);
+    const preloadSavedMs = this.#utility.missMs(key16, site.id) - waitMs;
+    this.ledger.add(site.id, this.#world.clock.now(), { preloadUses: 1, preloadSavedMs });
   }
 
   /** Enters a miss, or the first use of a proactive replica. */

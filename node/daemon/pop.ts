@@ -76,6 +76,7 @@ import {
   type Store,
   type StoreFiles,
 } from '../storage/storage.ts';
+import { AnnouncedStarts } from './announcements.ts';
 import { Capacity } from './capacity.ts';
 import { type AutomaticCertificates, openCertificates } from './certificates.ts';
 import { ClockWatch } from './clock-watch.ts';
@@ -310,6 +311,12 @@ export async function startPop(
   const wired = { ...base, edge, puller, zones, certificateAuthority, actors: () => actors };
   const { certificates, certifying } = await openCertificates(wired, config, identity, world);
   const releasing = wirePreloads(wired, config, identity, world);
+  const starts = new AnnouncedStarts({
+    premieres: edge.premieres,
+    names,
+    log,
+    preloaded: releasing.premieres,
+  });
   const watching = await openWatching({ ...wired, database, origin }, config, world);
 
   const parts: PopParts = {
@@ -320,7 +327,7 @@ export async function startPop(
     resources: { sites, names },
     location,
     planning: planningOf(config, identity, operator, platform, world),
-    replication: copyingOf(config, edge, puller, base.gains),
+    replication: copyingOf(config, edge, puller, base.gains, starts),
     watching,
     releasing,
     certifying,
@@ -527,7 +534,13 @@ function planningOf(
   };
 }
 
-const copyingOf = (config: PopConfig, edge: Edge, puller: Puller, gains: Gains): ReplicationPort => ({
+const copyingOf = (
+  config: PopConfig,
+  edge: Edge,
+  puller: Puller,
+  gains: Gains,
+  starts: AnnouncedStarts,
+): ReplicationPort => ({
   bytesPerSecond: config.mirror.bandwidth,
   makesBackgroundRequests: config.http.ownRequests === 'on',
   paceOf: (site) => edge.core.context.background.ofServers(mainOriginsOf(site)).pace,
@@ -538,7 +551,11 @@ const copyingOf = (config: PopConfig, edge: Edge, puller: Puller, gains: Gains):
     if (request.source !== 'client') gains.pulling(request.key16, stored);
     return stored;
   },
-  copied: (kind, replica) => gains.copied(kind, replica),
+  announced: (announced, order) => starts.announced(announced, order),
+  copied(kind, replica) {
+    gains.copied(kind, replica);
+    if (kind === 'announcement') starts.arrived(replica);
+  },
   isShareable: (replica) => edge.parse(replica).isReusable,
   clientHeadersOf: (replica) => edge.parse(replica).clientHeaders,
   repeatableMs: (site, replica) => edge.replication.repeatableMs(site, replica),

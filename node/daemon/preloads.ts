@@ -1,14 +1,19 @@
-import { PreloadTables } from '../../actors/services/preload/tables.ts';
+import { LEAD_MS } from '../../actors/forecasts/announcer.ts';
+import type { OwnPreload } from '../../actors/services/preload/parts.ts';
+import { PreloadTables, pageKey } from '../../actors/services/preload/tables.ts';
 import type { Releasing } from '../../actors/supervision/parts.ts';
 import type { ActorReferences } from '../../actors/supervision/references.ts';
+import { key16Of } from '../../protocol/core/ids.ts';
 import { sleep } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
+import type { AnnouncedFile } from '../../protocol/placement/replica-utility.ts';
 import type { OwnAudience } from '../../protocol/sites/audience.ts';
 import { ASK_MS } from '../admin/rpc/methods/method.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import type { Edge } from '../http/edge.ts';
 import type { Pace } from '../http/fills/fill.ts';
+import { isPlaylist } from '../http/prefetch/film.ts';
 import { PreloadCommands } from '../http/preload/commands.ts';
 import { preloadDownloads } from '../http/preload/downloads.ts';
 import { Drafts } from '../http/preload/drafts.ts';
@@ -32,6 +37,8 @@ interface Needs extends Pick<PreloadParts, 'sites' | 'streams' | 'peers' | 'pull
 export interface PreloadWiring extends Releasing {
   /** Returns what the RPC methods use. Call this once the actors have started. */
   commands(): { readonly releases: PreloadCommands; readonly drafts: Drafts };
+  /** Returns the playlists of the preloads whose deadline is near, as announcements without a number of requests. */
+  premieres(): Promise<AnnouncedFile[]>;
   /** Ends the waits for bandwidth. */
   close(): void;
 }
@@ -61,12 +68,44 @@ export function wirePreloads(
     servesHttps: () =>
       config.http.trusted.length > 0 || edge.listeners.plan.listeners.some(({ secure }) => secure),
   });
+  let own = (): OwnPreload[] => [];
   return {
     tables,
+    started(read) {
+      own = read;
+    },
+    premieres: () => premieresOf(own(), tables, parts),
     downloads: preloadDownloads(parts),
-    commands: () => ({ releases: new PreloadCommands(parts, pop.actors().releases, tables), drafts }),
+    commands: () => ({
+      releases: new PreloadCommands(parts, pop.actors().releases, tables, () => own()),
+      drafts,
+    }),
     close: () => closed.abort(),
   };
+}
+
+async function premieresOf(
+  own: readonly OwnPreload[],
+  tables: PreloadTables,
+  { sites, demand }: PreloadParts,
+): Promise<AnnouncedFile[]> {
+  const files: AnnouncedFile[] = [];
+  for (const { preload, report } of own) {
+    const site = sites.ofId(preload.site);
+    const start = demand.at(preload.at ?? 0);
+    // The preload itself keeps longer lifetimes fresh.
+    if (!site || report.expiring === 0 || Math.abs(start - demand.now()) > LEAD_MS) continue;
+    for (const { key } of (await tables.pages.get(pageKey(preload, 0))) ?? [])
+      if (isPlaylist(key))
+        files.push({
+          key16: key16Of(key, site.secret),
+          size: 0,
+          reporter: preload.issuer,
+          requests: 0,
+          start,
+        });
+  }
+  return files;
 }
 
 /** Takes the bandwidth for preloads from that of the replicator, in the order of the calls. */

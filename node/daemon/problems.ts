@@ -6,6 +6,7 @@ import type { ConsensusStatus } from '../../protocol/consensus/decision/particip
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
 import { PROBLEM_CODES, type Problem, problem } from '../../protocol/core/problems.ts';
+import { isLate } from '../../protocol/replication/preload/progress.ts';
 import { charterProblems } from '../admin/monitor/charter-problems.ts';
 import { checkProblems } from '../admin/monitor/checks.ts';
 import type { Clocks } from '../admin/monitor/clocks.ts';
@@ -46,6 +47,7 @@ export interface Examined
     | 'operator'
     | 'peers'
     | 'puller'
+    | 'releases'
     | 'routing'
     | 'sites'
     | 'store'
@@ -87,6 +89,7 @@ export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Prob
     ...peerProblems(pop),
     ...memberProblems(pop),
     ...siteProblems(pop),
+    ...preloadProblems(pop),
     ...checkProblems(pop.sites.all, pop.edge.checks.ledger.report(pop.clock.monotonic())),
     ...presetProblems(pop.operator.charters.current().sites),
     ...auditProblems(auditsOf(pop.store)),
@@ -334,6 +337,19 @@ function* siteProblems({ clock, fronts: { own }, sites, waits }: Examined): Iter
     // Without figures, PoPs share a row of the dashboard.
     const what = `most requests for the site ${id} wait for the origin, because ${REASONS[reason].why}`;
     yield problem('LITTLE_STORED', what, 'run `presage advise`', id);
+  }
+}
+
+function* preloadProblems({ releases, clock }: Examined): Iterable<Problem> {
+  for (const [id, parts] of Map.groupBy(releases.own(), ({ preload }) => preload.id)) {
+    const hasFailed = parts.some(({ report }) => report.failed > 0);
+    if (!hasFailed && !parts.some(({ preload, report }) => isLate(preload, report, clock.now()))) continue;
+    yield problem(
+      'PRELOAD_FAILED',
+      `the preload ${id} ${hasFailed ? 'has failed' : 'has missed its deadline'}`,
+      `run \`presage preload show ${id}\`, then repeat or cancel the preload`,
+      id,
+    );
   }
 }
 

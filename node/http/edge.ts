@@ -32,6 +32,7 @@ import { Misses } from './misses/misses.ts';
 import { EarlyHints } from './prefetch/early-hints.ts';
 import { ListedFiles } from './prefetch/listed-files.ts';
 import { Prefetcher } from './prefetch/prefetcher.ts';
+import { Premieres } from './prefetch/premieres.ts';
 import { Refresher } from './prefetch/refresher.ts';
 import { ReplicaFills } from './prefetch/replica-fills.ts';
 import { UsualScheme } from './prefetch/usual-scheme.ts';
@@ -89,6 +90,7 @@ export class Edge {
   readonly replication: ReplicaFills;
   readonly refresher: Refresher;
   readonly listedFiles: ListedFiles;
+  readonly premieres: Premieres;
   readonly #parts: Parts;
   readonly #ahead: RequestObservers;
 
@@ -113,6 +115,7 @@ export class Edge {
     this.#ahead = { prefetcher, refresher, scheme: new UsualScheme(), pulls: fills.manifests.budget };
     this.replication = new ReplicaFills(context, { ...this.#ahead, lookup, fills });
     this.listedFiles = new ListedFiles(context, { lookup, fills, scheme: this.#ahead.scheme });
+    this.premieres = new Premieres(context, { fills, refresher, replication: this.replication });
     const encodings = new Encodings(deps);
     const encoded: FindEncoded = (replica, form) => encodings.get(replica, form);
     fills.onStored = ({ resolved, lines, isForChild }, replica) => {

@@ -124,8 +124,10 @@ export class Reports {
       this.knownUrls.keep(resolved.site.id, kept, shareable ? resolved.path : undefined, served.fields);
     }
     this.witness.served(client, requested, served, now);
-    const mirrored =
-      stored !== undefined && kind !== 'revalidated' && this.#isFirstUseOfReplica(stored.replica);
+    const replica = kind !== 'revalidated' && stored && this.#isFirstUse(stored.replica) && stored.replica;
+    // A replica becomes a new object each time that it is read from disk.
+    const mirrored = !!replica && (this.#context.deps.isUnusedReplica?.(replica.key16) ?? true);
+    const preloaded = !!replica && this.#context.deps.isPreloaded?.(replica) === true;
     this.recorder.finished({
       head: request.head,
       client,
@@ -160,6 +162,7 @@ export class Reports {
       size: served.size,
       status,
       hit: kind,
+      preloaded,
       mirrored,
       askedOrigin:
         kind === 'revalidated' || kind === 'pass' || (kind === 'miss' && source.isCollapsed === false),
@@ -225,11 +228,10 @@ export class Reports {
     if (code !== 'CANCELLED') this.#context.deps.metrics.count('edge_refused_total', { code });
   };
 
-  #isFirstUseOfReplica(replica: Replica): boolean {
+  #isFirstUse(replica: Replica): boolean {
     if (replica.source === 'client' || this.#used.has(replica)) return false;
     this.#used.add(replica);
-    // A replica becomes a new object each time that it is read from disk.
-    return this.#context.deps.isUnusedReplica?.(replica.key16) ?? true;
+    return true;
   }
 }
 

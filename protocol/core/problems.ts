@@ -159,6 +159,11 @@ const KINDS = {
     subject: 'site and rule',
     effect: 'Some clients get a response that is not meant for them.',
   },
+  PRELOAD_FAILED: {
+    meaning: 'Files of a preload have failed, or are still missing after its deadline.',
+    subject: 'preload',
+    effect: 'The first clients of these files wait for the origin, or get its error.',
+  },
   LITTLE_STORED: { meaning: 'Most requests for a site wait for the origin.', subject: 'site' },
   CERTIFICATE_ORDER_FAILED: {
     meaning: 'An automatic certificate could not be ordered.',

@@ -17,7 +17,7 @@ const FAILING_MS = 10_000;
 const SOURCES_MAX = 4_096;
 
 /** Moving averages of one source; undefined until there is a measurement. */
-interface SourceTimes {
+export interface SourceTimes {
   readonly firstByteMs?: number;
   /** What each doubling of an origin's window takes. It is below the round trip if connections stay warm. */
   readonly roundTripMs?: number;

@@ -378,14 +378,18 @@ export class ReplicaUtility {
   /** The unused replicas for which requests are announced, or forecast within the horizon, with their number. */
   get awaited(): ReadonlyMap<Key16, number> {
     const { forecasts = [], horizonMs = 0 } = this.#forecast ?? {};
+    // The PoP that took an announcement has fetched its playlist without an order.
+    const isUnrequested = (key16: Key16) => !this.#utility.counts.has(this.#numbers.find(key16) ?? -1);
     const expected = [
-      ...forecasts.map(({ key16, rate }) => ({ key16, requests: (rate * horizonMs) / 1000 })),
-      ...[...this.#announced.values()].filter(({ isPart }) => !isPart),
+      ...forecasts
+        .filter(({ key16 }) => this.isUnusedReplica(key16))
+        .map(({ key16, rate }) => ({ key16, requests: (rate * horizonMs) / 1000 })),
+      ...[...this.#announced.values()].filter(
+        ({ key16, isPart }) => !isPart && (this.isUnusedReplica(key16) || isUnrequested(key16)),
+      ),
     ];
     return new Map(
-      expected
-        .filter(({ key16, requests }) => requests >= 1 && this.isUnusedReplica(key16))
-        .map(({ key16, requests }) => [key16, requests]),
+      expected.filter(({ requests }) => requests >= 1).map(({ key16, requests }) => [key16, requests]),
     );
   }
 

@@ -37,6 +37,7 @@ export const RELEASE_ONLY = [
     'real/mistakes',
     'real/npm',
     'real/odd-repositories',
+    'real/premiere',
     'top',
   ]),
 ];

@@ -152,7 +152,7 @@ export class PreloadChecker {
     if (!site || index >= this.#preload.files) return { kind: 'declined' };
     const file = await this.#list.file(index);
     if (!file || !this.#deps.others.isInformed(site)) return { kind: 'pending' };
-    return this.#downloads.serve({ ...file, site }, index);
+    return this.#downloads.serve({ ...file, site, isLeading: index < PAGE_FILES }, index);
   }
 
   /** Withdraws the proof of the pages that these purges may match, and checks them again. */
@@ -176,6 +176,10 @@ export class PreloadChecker {
     this.#rounds.wake();
   }
 
+  get isTarget(): boolean {
+    return this.#site !== undefined;
+  }
+
   /** The site, if this PoP is a target. */
   get #site(): Site | undefined {
     const { sites, self } = this.#deps;
@@ -192,7 +196,7 @@ export class PreloadChecker {
     // The whole list comes first, so that the preload soon survives the loss of its issuer.
     for (; this.#listed < pages; this.#listed += 1) if (!(yield* obtain(this.#listed))) return RETRY_MS;
     let dueAt = clock.now() + CHECK_MS;
-    for (let page = 0; page < pages; page += 1) {
+    for (const page of turnsOf(pages)) {
       const site = this.#site;
       if (!site) {
         kept.clear(nameOf(this.#preload));
@@ -210,8 +214,9 @@ export class PreloadChecker {
           this.#purges = undefined;
         }
       }
-      dueAt = Math.min(dueAt, this.#checks.get(page)?.dueAt ?? 0);
     }
+    if (this.#site)
+      for (let page = 0; page < pages; page += 1) dueAt = Math.min(dueAt, this.#checks.get(page)?.dueAt ?? 0);
     return Math.min(CHECK_MS, Math.max(PAUSE_MS, dueAt - clock.now()));
   }
 
@@ -228,7 +233,12 @@ export class PreloadChecker {
     check.dueAt = context.clock.now() + CHECK_MS;
     const checked = files.map((file, offset) =>
       this.#rounds.begin(
-        this.#checkFile(check, { ...file, site }, page * PAGE_FILES + offset, before?.[offset]),
+        this.#checkFile(
+          check,
+          { ...file, site, isLeading: page === 0 },
+          page * PAGE_FILES + offset,
+          before?.[offset],
+        ),
       ),
     );
     const findings = yield* wait(Promise.all(checked));
@@ -293,6 +303,11 @@ export class PreloadChecker {
     check.retries = retries + 1;
     check.dueAt = Math.min(check.dueAt, now + Math.min(longestMs, RETRY_MS * 2 ** retries));
   }
+}
+
+/** The first page has a turn after each other one, because the playlists of a film would expire during a long round. */
+function* turnsOf(pages: number): Generator<number> {
+  for (let page = 0; page < pages; page += 1) yield* page > 1 ? [0, page] : [page];
 }
 
 const unavailable = (error: unknown): PreloadOutcome => ({

@@ -6,6 +6,7 @@ import type { World } from '../../../protocol/core/ports/world.ts';
 import type { KeptReplicas } from '../../../protocol/replication/catalogue/kept.ts';
 import type { FileReply } from '../../../protocol/replication/preload/messages.ts';
 import type { ListedFile, Preload } from '../../../protocol/replication/preload/preload.ts';
+import type { Report } from '../../../protocol/replication/preload/progress.ts';
 import type { PreloadRenewal } from '../../../protocol/replication/preload/schedule.ts';
 import type { Audience } from '../../../protocol/sites/audience.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
@@ -17,7 +18,11 @@ export interface PreloadPop {
   readonly region: RegionId;
 }
 
-export type FileOfSite = ListedFile & { readonly site: Site };
+export type FileOfSite = ListedFile & {
+  readonly site: Site;
+  /** Whether it is on the first page of its list. */
+  readonly isLeading?: boolean;
+};
 
 /** The result of an attempt to hold a file. */
 export interface PreloadOutcome extends PreloadFinding {
@@ -46,6 +51,12 @@ export interface Downloads {
   forgetFailures(): void;
 }
 
+/** An active preload whose target this PoP is. */
+export interface OwnPreload {
+  readonly preload: Preload;
+  readonly report: Report;
+}
+
 export interface PreloadsDeps extends Pick<World, 'demand'> {
   readonly self: PreloadPop;
   readonly sites: Sites;
@@ -57,6 +68,8 @@ export interface PreloadsDeps extends Pick<World, 'demand'> {
   readonly bytesPerSecond: number;
   /** The downloads keep nothing once `signal` has aborted. */
   downloads(preload: Preload, signal: AbortSignal): Downloads;
+  /** Receives a function that reads the state of the running actor without waiting, as `status` must. */
+  started?(own: () => OwnPreload[]): void;
   /** Returns another PoP if it has a valid certificate. */
   member(pop: PopId): PreloadPop | undefined;
   /** Whether this PoP has compared its purges with its peers. */

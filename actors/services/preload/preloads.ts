@@ -29,7 +29,7 @@ import { begin, type Steps } from '../../kernel/steps.ts';
 import { type CheckMessage, PreloadChecker } from './checker.ts';
 import { CALL_MS, PreloadExchange } from './exchange.ts';
 import { FileList } from './list.ts';
-import type { PreloadsDeps } from './parts.ts';
+import type { OwnPreload, PreloadsDeps } from './parts.ts';
 import { pageKey } from './tables.ts';
 
 // Preloads. Before a launch, an operator knows which files clients will request, and needs proof that the PoPs store
@@ -126,6 +126,7 @@ export const createPreloads =
     streams.handle(PRELOAD_PAGE_PROTOCOL, (from, place) => context.serve(() => preloads.page(from, place)));
     streams.handle(PRELOAD_FILE_PROTOCOL, (from, place) => context.serve(() => preloads.file(from, place)));
     await preloads.restore();
+    deps.started?.(() => preloads.own());
     return preloads;
   };
 
@@ -184,6 +185,12 @@ class Preloads implements Behavior<Message> {
   release(): void {
     this.#exchange.release();
     for (const checker of this.#checkers()) checker.stop();
+  }
+
+  own(): OwnPreload[] {
+    return [...this.#entries.values()].flatMap(({ preload, checker }) =>
+      checker?.isTarget ? [{ preload, report: checker.report() }] : [],
+    );
   }
 
   /** Returns a page of a list to a peer. */

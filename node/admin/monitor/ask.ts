@@ -21,7 +21,7 @@ export async function askPops<Request, Reply>(
   pops: readonly NamedPop[],
   protocol: StreamProtocol<Request, Reply>,
   request: Request,
-  own: (request: Request) => Reply,
+  own: (request: Request) => Reply | Promise<Reply>,
   deadlineMs = DEADLINE_MS,
 ): Promise<Replies<Reply>> {
   const connected = new Set(peers.connected());

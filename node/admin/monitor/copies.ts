@@ -2,6 +2,7 @@ import type { ReplicationReport } from '../../../protocol/admin/monitoring/messa
 import { counted, span } from '../../platform/terminal.ts';
 import { listed } from '../../platform/wording.ts';
 import type { Copy } from '../rpc/methods/spread.ts';
+import { isExpired } from '../rpc/results/placements.ts';
 import type { MonitoredPopState } from './pops.ts';
 
 /** One resource at one PoP. `report` is undefined if the PoP has not replied. */
@@ -25,7 +26,7 @@ export function copyAt({ pop, report }: Placement): Copy {
   const { state, detail, copied, used } = report;
   const leadMs = leadOf(report);
   const ahead = leadMs === undefined ? 'ready' : `${span(leadMs)} ahead`;
-  const label = state === 'ahead' ? ahead : state === 'held' ? 'stored' : detail;
+  const label = state === 'ahead' ? ahead : state === 'held' ? detail || 'stored' : detail;
   return { state, label, copiedAt: copied?.at ?? null, usedAt: used?.at ?? null };
 }
 
@@ -55,5 +56,6 @@ export function answerOf(name: string, placements: readonly Placement[]): string
   if (best) return `A replica of ${name} is ready at ${namesOf(ahead)}, before a client needs it.`;
   if (pulling.length > 0) return `${name} is being replicated to ${namesOf(pulling)}.`;
   if (held.length === 0) return `No PoP reports a replica of ${name}.`;
+  if (held.every(isExpired)) return `${name} is stored at ${namesOf(held)}, but has expired.`;
   return `${name} is stored at ${held.length} of ${counted(placements.length, 'PoP')}, because clients requested it.`;
 }

@@ -15,7 +15,9 @@ import {
   talliesBetween,
 } from '../../../protocol/admin/monitoring/response-counts.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
+import { isSlice, type Key16 } from '../../../protocol/core/ids.ts';
 import type { Table } from '../../../protocol/core/ports/database.ts';
+import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { recordTable } from '../../storage/record-table.ts';
 import { type Gain, type GainQuery, gainFigures, gainSummary, WEEK_DAYS } from '../rpc/results/gain.ts';
 import { popName } from '../rpc/results/names.ts';
@@ -27,6 +29,8 @@ const DEADLINE_MS = 1_000;
 /** Time for which `status` reuses them, because scripts call it often, real ms. */
 const REUSED_MS = 5_000;
 const STATUS_SITES = 5;
+/** Maximum number of replicas whose freshness is looked up, which may read the disk. */
+const READY_MAX = 2_048;
 const DAYS = recordTable('gains', gainDay, writtenGainDay);
 
 /** Completes the account of this PoP with the traffic of each site, and adds up the accounts of all PoPs. */
@@ -35,6 +39,7 @@ export class GainReporter {
   #responses: ReadonlyMap<string, ResponseTally> = new Map();
   #originBytes: ReadonlyMap<string, number> = new Map();
   #recent: { readonly until: number; readonly replies: Promise<Replies<GainReport>> } | undefined;
+  #fresh: { readonly until: number; readonly sites: Map<Key16, string | undefined> } | undefined;
   readonly #table: Table<GainDay>;
   readonly #loaded: Promise<void>;
 
@@ -58,15 +63,45 @@ export class GainReporter {
     await this.#table.batch(changed.map(([key, value]) => ({ type: 'put', key, value })));
   }
 
-  report(request: GainRequest): GainReport {
+  async report(request: GainRequest): Promise<GainReport> {
     this.#record();
-    return this.#parts.gains.ledger.report(request);
+    const { clock, gains, releases, store } = this.#parts;
+    const awaited = [...store.utility.awaited].filter(([key16]) => !isSlice(key16)).slice(0, READY_MAX);
+    if (!this.#fresh || clock.monotonic() >= this.#fresh.until)
+      this.#fresh = { until: clock.monotonic() + REUSED_MS, sites: new Map() };
+    const { sites } = this.#fresh;
+    await atMost(
+      clock,
+      DEADLINE_MS / 2,
+      this.#lookUp(
+        awaited.map(([key16]) => key16),
+        sites,
+      ).catch(() => undefined),
+    );
+    const present: GainDay['sites'] = [];
+    for (const [key16, readyRequests] of awaited) {
+      const site = sites.get(key16);
+      if (site) present.push([site, { readyFiles: 1, readyRequests }]);
+    }
+    for (const { preload, report } of releases.own())
+      present.push([preload.site, { preloadFiles: report.held }]);
+    return gains.ledger.report(request, present);
+  }
+
+  /** Adds the replicas that `sites` lacks: with their site if they are fresh. */
+  async #lookUp(keys: readonly Key16[], sites: Map<Key16, string | undefined>): Promise<void> {
+    const { edge, store } = this.#parts;
+    for (const key16 of keys) {
+      if (sites.has(key16)) continue;
+      const [replica] = await store.replicas.load(key16, true);
+      sites.set(key16, (await edge.premieres.isFresh(key16)) ? replica?.site : undefined);
+    }
   }
 
   /** Returns the account of the cluster. Throws `RPC_PARAMS` for an unknown site. */
   async ofCluster({ site, days, limit }: GainQuery): Promise<Gain> {
     const request = this.#requestFor(site, days);
-    const gain = this.#sum(request, await this.#askPeers(request), limit);
+    const gain = await this.#sum(request, await this.#askPeers(request), limit);
     const isKnown =
       gain.sites.length > 0 || this.#parts.operator.charters.current().sites.some(({ id }) => id === site);
     if (site !== undefined && !isKnown)
@@ -80,7 +115,7 @@ export class GainReporter {
     const now = this.#parts.clock.monotonic();
     if (!this.#recent || now >= this.#recent.until)
       this.#recent = { until: now + REUSED_MS, replies: this.#askPeers(request) };
-    const { days, weeks, ...gain } = this.#sum(request, await this.#recent.replies, STATUS_SITES);
+    const { days, weeks, ...gain } = await this.#sum(request, await this.#recent.replies, STATUS_SITES);
     return gain;
   }
 
@@ -94,8 +129,12 @@ export class GainReporter {
     return askPops(this.#parts, pops, GAIN_PROTOCOL, request, (own) => this.report(own), DEADLINE_MS);
   }
 
-  #sum(request: GainRequest, { replies, unreachable }: Replies<GainReport>, limit: number): Gain {
-    const reports = [this.report(request), ...replies.map(({ reply }) => reply)];
+  async #sum(
+    request: GainRequest,
+    { replies, unreachable }: Replies<GainReport>,
+    limit: number,
+  ): Promise<Gain> {
+    const reports = [await this.report(request), ...replies.map(({ reply }) => reply)];
     const sites = new Map<string, GainTally>();
     for (const [site, tally] of reports.flatMap((report) => report.sites))
       sites.set(site, addTally(sites.get(site) ?? {}, tally));

@@ -20,6 +20,7 @@ import type { Gain, GainQuery } from '../rpc/results/gain.ts';
 import { clusterChecks, ownChecks } from './checks.ts';
 import { GainReporter } from './gain.ts';
 import type { MonitorParts } from './parts.ts';
+import { type Placements, placementsOf } from './placements.ts';
 import {
   type MonitorSurvey,
   type OwnHealth,
@@ -29,6 +30,7 @@ import {
 } from './recorder.ts';
 import { ReplicationLog } from './replication-log.ts';
 import { RequestViews } from './requests.ts';
+import { announcements } from './resources.ts';
 import { SiteReporter } from './site-reporter.ts';
 
 // Monitoring without a central server. An operator needs to see the whole cluster from any PoP, most of all when
@@ -45,6 +47,8 @@ import { SiteReporter } from './site-reporter.ts';
 /** Longest wait for the recorder, which may still be loading its history, and for its last write, real ms. */
 const LOAD_MS = 60_000;
 const STOP_MS = 5_000;
+/** Longest wait for a peer's word on the rows of a list, real ms. */
+const PLACEMENTS_MS = 1_000;
 
 /** Shows the state of the cluster to operators. */
 export class Monitor {
@@ -132,7 +136,12 @@ export class Monitor {
 
   async overview(): Promise<Overview> {
     const { overviewOf } = await import('./overview.ts');
-    return overviewOf(this.#parts, await this.#survey());
+    return overviewOf(this.#parts, await this.#survey(), (keys) => this.placements(keys));
+  }
+
+  /** Returns the state of resources at each PoP. */
+  async placements(keys: readonly Key16[]): Promise<Placements> {
+    return placementsOf(this.#parts, (await this.#survey()).pops, this.#describe, keys, PLACEMENTS_MS);
   }
 
   async spread(resource: string | undefined): Promise<Spread[]> {
@@ -146,8 +155,10 @@ export class Monitor {
     await this.#supervisor.stop(STOP_MS);
   }
 
-  readonly #describe = (keys: Key16[]) =>
-    Promise.all(keys.map((key16) => this.#replications.describe(key16)));
+  readonly #describe = async (keys: Key16[]) => {
+    const announced = new Set((await announcements(this.#parts)).map(({ key16 }) => key16));
+    return Promise.all(keys.map((key16) => this.#replications.describe(key16, announced.has(key16))));
+  };
 
   #survey(): Promise<MonitorSurvey> {
     return this.#actor.ask((reply) => ({ type: 'survey', reply }), LOAD_MS);

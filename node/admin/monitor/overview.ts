@@ -1,21 +1,22 @@
 import { type PopReport, ROWS_MAX } from '../../../protocol/admin/monitoring/messages.ts';
 import type { Announcement } from '../../../protocol/demand/announcement.ts';
-import { counted } from '../../platform/terminal.ts';
 import { VERSION } from '../../platform/version.ts';
-import { fileName } from '../../platform/wording.ts';
 import { forecasterStatus } from '../rpc/methods/actor-queries.ts';
 import type { Overview, PopRow } from '../rpc/methods/overview.ts';
 import { keysOf, popName } from '../rpc/results/names.ts';
+import type { PlacementSource } from '../rpc/results/placements.ts';
 import { forecastErrors, scoredTotals } from './forecast-errors.ts';
 import type { MonitorParts } from './parts.ts';
+import { announcedEvents, preloadEvents } from './premieres.ts';
 import { clusterProblems, headlineOf } from './problems.ts';
 import type { MonitorSurvey } from './recorder.ts';
-import { announcements, keyOf } from './resources.ts';
+import { announcements } from './resources.ts';
 
 /** Builds the result of the RPC method `overview`. */
 export async function overviewOf(
   parts: MonitorParts,
   { pops, requests: recentOf, lastHour }: MonitorSurvey,
+  placements: PlacementSource['placements'],
 ): Promise<Overview> {
   const { actors, clock, demand, identity, operator } = parts;
   const [{ forecastAccuracy, totals }, announced] = await Promise.all([
@@ -27,7 +28,12 @@ export async function overviewOf(
   const problems = clusterProblems(pops, identity.name, now);
   const reports = pops.flatMap(({ report }) => report ?? []);
   const describe = (list: Announcement[]) =>
-    list.slice(0, ROWS_MAX).map((one) => announcedEvent(parts, one, pops.length));
+    announcedEvents(parts, list.slice(0, ROWS_MAX), pops, placements);
+  const [ahead, begun, preloads] = await Promise.all([
+    describe(announced.filter(({ at }) => at > now)),
+    describe(announced.filter(({ at }) => at <= now)),
+    preloadEvents(parts, reports),
+  ]);
   return {
     name: identity.name,
     version: VERSION,
@@ -48,10 +54,10 @@ export async function overviewOf(
       recent: recentOf(name),
       report: report ? reportRow(parts, report) : null,
     })),
-    upcoming: [...describe(announced.filter(({ at }) => at > now)), ...reportedEvents(reports, now)]
+    upcoming: [...ahead, ...preloads, ...reportedEvents(reports, now)]
       .sort((a, b) => a.at - b.at)
       .slice(0, ROWS_MAX),
-    begun: describe(announced.filter(({ at }) => at <= now)),
+    begun,
     unusedShare: unusedShare(reports),
     forecasts: {
       ...forecastErrors(forecastAccuracy, horizonMs, epochMs * demand.speed),
@@ -83,17 +89,6 @@ function reportRow(parts: MonitorParts, report: PopReport): PopRow['report'] {
       ...keysOf(parts, transfer.key16),
       sources: transfer.sources.map((pop) => popName(parts, pop)),
     })),
-  };
-}
-
-function announcedEvent(parts: MonitorParts, { key16, at, expect }: Announcement, pops: number) {
-  const { replicas } = parts.store;
-  const holders =
-    replicas.holders(key16, parts.peers.connected()).length + Number(replicas.catalogue.has(key16));
-  return {
-    at,
-    what: `Demand for ${fileName(keyOf(parts, key16))} begins`,
-    detail: `${counted(expect, 'request')} announced. Stored at ${holders} of ${counted(pops, 'PoP')}.`,
   };
 }
 

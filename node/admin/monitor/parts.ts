@@ -22,13 +22,16 @@ import type { Measurements } from './measurements.ts';
 import type { SiteFailures } from './site-failures.ts';
 
 /** The parts of the daemon that the monitor reads. Each of its files picks the ones that it needs. */
-export interface MonitorParts extends World, Naming, Pick<MethodNeeds, 'census' | 'drains' | 'purgeLog'> {
+export interface MonitorParts
+  extends World,
+    Naming,
+    Pick<MethodNeeds, 'census' | 'drains' | 'purgeLog' | 'releases'> {
   readonly actors: Actors;
   readonly audience: Audience;
   readonly capacity: { readonly busy: number };
   readonly routing: { readonly meter: { readonly load: number } };
   readonly clocks: Pick<Clocks, 'reported'>;
-  readonly edge: Pick<Edge, 'checks' | 'core' | 'listeners' | 'parse' | 'responses'>;
+  readonly edge: Pick<Edge, 'checks' | 'core' | 'listeners' | 'parse' | 'premieres' | 'responses'>;
   readonly events: EventHub;
   readonly failures: SiteFailures;
   readonly gains: { readonly ledger: GainLedger };

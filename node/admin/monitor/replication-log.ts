@@ -1,5 +1,6 @@
 import {
   AMOUNT_MAX,
+  EXPIRED,
   type PopReport,
   type ReplicationReport,
   ROWS_MAX,
@@ -20,7 +21,7 @@ const FAILURES = {
   'not-storable': 'not storable',
 };
 
-type Needs = Pick<MonitorParts, 'actors' | 'clock' | 'puller' | 'store'>;
+type Needs = Pick<MonitorParts, 'actors' | 'clock' | 'edge' | 'puller' | 'store'>;
 
 /** Remembers recent bursts and replications at this PoP, and describes the state of a resource here. */
 export class ReplicationLog {
@@ -55,15 +56,16 @@ export class ReplicationLog {
     return [...this.#bursts.values()].filter(({ lastAt }) => lastAt > oldest).map(({ first }) => first);
   }
 
-  async describe(key16: Key16): Promise<ReplicationReport> {
+  async describe(key16: Key16, isAnnounced: boolean): Promise<ReplicationReport> {
     const { replicas } = this.#parts.store;
     const stored = (await replicas.load(key16)).filter((replica) => replicas.validity(replica) !== 'gone');
     const { copied = null, used = null } = this.#copies.get(key16) ?? {};
     const isUnused = this.#parts.store.utility.isUnusedReplica(key16);
-    const isAhead = isUnused || (used !== null && stored.some(({ source }) => source !== 'client'));
+    const isAhead =
+      isUnused || ((used !== null || isAnnounced) && stored.some(({ source }) => source !== 'client'));
     const utility = replicas.explainUtility(key16);
     return {
-      ...(stored.length > 0 ? { state: isAhead ? 'ahead' : 'held', detail: '' } : await this.#absence(key16)),
+      ...(stored.length > 0 ? await this.#presence(key16, isAnnounced, isAhead) : await this.#absence(key16)),
       responses: stored.length,
       size: stored.length > 0 ? (replicas.catalogue.metadataOf(key16).size ?? 0) : 0,
       copied,
@@ -77,6 +79,26 @@ export class ReplicationLog {
           }
         : null,
     };
+  }
+
+  async #presence(
+    key16: Key16,
+    isAnnounced: boolean,
+    isAhead: boolean,
+  ): Promise<Pick<ReplicationReport, 'state' | 'detail'>> {
+    const { edge, store } = this.#parts;
+    const isFresh = await edge.premieres.isFresh(key16);
+    const { files, stored, fresh } = isAnnounced
+      ? await edge.premieres.readiness(key16)
+      : { files: 1, stored: 1, fresh: Number(isFresh) };
+    if (stored === 0 && files === 1)
+      return { state: 'missing', detail: 'only an error or a personal response' };
+    if (stored < files) return { state: 'pulling', detail: `${stored} of ${files} files` };
+    if (isAnnounced && store.utility.isPartial(key16))
+      return { state: 'pulling', detail: 'being replicated' };
+    return fresh < files
+      ? { state: 'held', detail: EXPIRED }
+      : { state: isAhead ? 'ahead' : 'held', detail: '' };
   }
 
   async #absence(key16: Key16): Promise<Pick<ReplicationReport, 'state' | 'detail'>> {

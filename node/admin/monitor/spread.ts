@@ -1,5 +1,4 @@
 import { TIMELINE_MINUTES, type Timeline } from '../../../forecasting/demand/timeline.ts';
-import { COPIES_PROTOCOL, type ReplicationReport } from '../../../protocol/admin/monitoring/messages.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { fileName } from '../../platform/wording.ts';
 import { explainForecast } from '../rpc/methods/actor-queries.ts';
@@ -7,6 +6,7 @@ import type { Spread } from '../rpc/methods/spread.ts';
 import { keysOf, resourceOf } from '../rpc/results/names.ts';
 import { answerOf, copyAt, copyIn, type Placement } from './copies.ts';
 import { type MonitorParts, realTime } from './parts.ts';
+import { type Describe, placementsOf } from './placements.ts';
 import type { MonitoredPopState } from './pops.ts';
 import { announcements, keyOf, risingResources, type Signs, trends } from './resources.ts';
 import { storyOf } from './story.ts';
@@ -17,10 +17,10 @@ const DEADLINE_MS = 3_000;
 export async function spreadOf(
   parts: MonitorParts,
   pops: readonly MonitoredPopState[],
-  describe: (keys: Key16[]) => Promise<ReplicationReport[]>,
+  describe: Describe,
   wanted: string | undefined,
 ): Promise<Spread[]> {
-  const { clock, peers, streams } = parts;
+  const { clock } = parts;
   const named = wanted === undefined ? undefined : resourceOf(parts, wanted);
   const signs = { pops, trends: await trends(parts), announcements: await announcements(parts) };
   const resources = named
@@ -28,25 +28,11 @@ export async function spreadOf(
     : risingResources(signs, clock.now(), (key16) => keysOf(parts, key16).key);
   if (resources.length === 0) return [];
   const keys = resources.map(({ key16 }) => key16);
-  const connected = new Set(peers.connected());
-  const replies = await Promise.all(
-    pops.map(({ id }) => {
-      if (id === peers.self) return describe(keys);
-      // The network counts failed calls, and the page shows them as "no reply".
-      return connected.has(id)
-        ? streams.call(id, COPIES_PROTOCOL, keys, { deadlineMs: DEADLINE_MS }).catch(() => [])
-        : [];
-    }),
-  );
+  const placements = await placementsOf(parts, pops, describe, keys, DEADLINE_MS);
   return Promise.all(
-    resources.map((resource, row) => {
-      const placements = pops.map((pop, index) => ({ pop, report: replies[index]?.[row] }));
-      return assemble(
-        parts,
-        { ...resource, key: named?.key ?? keyOf(parts, resource.key16) },
-        signs,
-        placements,
-      );
+    resources.map((resource) => {
+      const key = named?.key ?? keyOf(parts, resource.key16);
+      return assemble(parts, { ...resource, key }, signs, placements.get(resource.key16) ?? []);
     }),
   );
 }

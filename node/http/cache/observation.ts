@@ -48,6 +48,8 @@ export interface ServedRequest {
   readonly hit: HitKind;
   /** Whether this is the first use of a proactive replica on this PoP. */
   readonly mirrored: boolean;
+  /** Whether this is the first use of a preloaded response since it came into memory. */
+  readonly preloaded?: boolean;
   /** Arrival time of the request, demand ms. */
   readonly at: number;
   /** Time until the response head was written, real ms. */

@@ -1,6 +1,7 @@
 import { sum } from '../../../protocol/core/math/sum.ts';
+import { type FilmScanner, segmentsWanted } from './film.ts';
 import { type Attributes, MarkupParser } from './markup.ts';
-import { absolute, LIVE_SEGMENTS, type Outline, SEGMENTS_MAX, URL_MAX } from './outline.ts';
+import { absolute, LIVE_SEGMENTS, Outline, SEGMENTS_MAX, START_SEGMENTS, URL_MAX } from './outline.ts';
 
 /** Maximum number of representations that are read. A live manifest keeps the last ones, of its newest period. */
 const TRACKS_MAX = 32;
@@ -9,6 +10,9 @@ const DURATION = /^P(?:0Y)?(?:0M)?(?:(\d+)D)?T?(?:(\d+)H)?(?:(\d+)M)?(?:([\d.]+)
 const PLACEHOLDER = /\$(RepresentationID|Bandwidth|Number|Time|)(?:%0(\d\d?)d)?\$/g;
 /** Maximum length of the value of a placeholder, characters. */
 const VALUE_MAX = 128;
+/** The start of a representation that is one file: room for its index, bytes, and the time of its first segments, s. */
+const INDEX_BYTES = 1024 * 1024;
+const START_S = 10 * START_SEGMENTS;
 
 /** Consecutive segments of equal duration. Times are in units of the template's timescale. */
 interface Run {
@@ -40,6 +44,8 @@ interface Level {
   /** Attributes of the elements `S`. */
   timeline?: Attributes[];
   list?: string[];
+  /** The files of which a list names ranges. */
+  rangedFiles?: Set<string>;
   initialization?: string | undefined;
   children: number;
   isDefault: boolean;
@@ -60,7 +66,30 @@ export function* scanDash(text: string, outline: Outline): Generator<void, void>
   }
 }
 
-function* representations(text: string, outline: Outline): Generator<void, Level[]> {
+/** Finds the files of all representations. A film starts with its first period. */
+export const dashFilm: FilmScanner = function* (text, url, isWhole) {
+  const outline = new Outline(url);
+  const all = yield* representations(text, outline);
+  const isLive = outline.updateMs !== undefined;
+  const limit = segmentsWanted(isWhole);
+  for (const level of all) {
+    const { base, list, templates, rangedFiles = [], attributes } = level;
+    const isStart = level.period === all.at(isLive ? -1 : 0)?.period;
+    if (!isStart && !isWhole) continue;
+    const initialization = level.initialization ?? expand(level, 'initialization');
+    if (initialization) yield { reference: initialization, base, isStart };
+    if (isLive) continue;
+    const segments = list?.slice(0, limit) ?? (yield* templated(level, false, limit));
+    for (const [index, reference] of segments.entries())
+      yield { reference, base, isStart: isStart && index < START_SEGMENTS };
+    const isOneFile = !list && templates.length === 0 && base !== url && !base.endsWith('/');
+    const bytes = INDEX_BYTES + Math.ceil((START_S * Math.max(0, Number(attributes.bandwidth) || 0)) / 8);
+    for (const reference of isOneFile ? [base] : rangedFiles) yield { reference, base, isStart, bytes };
+  }
+  return isLive;
+};
+
+function* representations(text: string, outline: Outline): Generator<undefined, Level[]> {
   const found: Level[] = [];
   const outer: Level[] = [];
   const playedKinds = new Set<string>();
@@ -129,9 +158,10 @@ function addSegmentInfo(level: Level, name: string, attributes: Attributes): voi
   if (name === 'SegmentTemplate') level.templates = [attributes, ...level.templates].slice(0, LEVELS.size);
   else if (name === 'SegmentTimeline') level.timeline = [];
   else if (name === 'S') level.timeline?.push(attributes);
-  else if (name === 'SegmentList') level.list = [];
-  else if (name === 'SegmentURL' && attributes.media && !attributes.mediaRange)
-    level.list?.push(attributes.media);
+  else if (name === 'SegmentList') Object.assign(level, { list: [], rangedFiles: new Set() });
+  else if (name === 'SegmentURL' && attributes.mediaRange)
+    level.rangedFiles?.add(attributes.media ?? level.base);
+  else if (name === 'SegmentURL' && attributes.media) level.list?.push(attributes.media);
   else if (name === 'Initialization' && !attributes.range) level.initialization = attributes.sourceURL;
 }
 
@@ -151,7 +181,7 @@ function runsOf(level: Level, timeline: readonly Attributes[]): Run[] {
 }
 
 /** Returns the first `limit` segments of a template, or the last ones if the stream is live. */
-function* templated(level: Level, isLive: boolean, limit: number): Generator<void, string[]> {
+function* templated(level: Level, isLive: boolean, limit: number): Generator<undefined, string[]> {
   // Without a timeline, a live manifest does not state which segments are complete.
   const runs = level.timeline ? runsOf(level, level.timeline) : isLive ? [] : [wholePeriod(level)];
   const startNumber = Number(inherited(level, 'startNumber') ?? 1);

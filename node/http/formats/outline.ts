@@ -8,6 +8,8 @@ export const DEPENDENCIES_MAX = 256;
 export const SEGMENTS_MAX = 8_192;
 /** Number of segments that are kept from the end of a live track. */
 export const LIVE_SEGMENTS = 64;
+/** Number of segments that are fetched ahead of a player. Live players start this far from the end (RFC 8216 §6.3.3). */
+export const START_SEGMENTS = 3;
 /** Maximum length of a URL, characters. */
 export const URL_MAX = 1_024;
 

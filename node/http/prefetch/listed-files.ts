@@ -189,7 +189,12 @@ export class ListedFiles {
   async probe(
     file: FileOfSite,
     signal: AbortSignal,
-  ): Promise<{ status: number; size?: number | undefined; failure?: PreloadFailure | undefined }> {
+  ): Promise<{
+    status: number;
+    size?: number | undefined;
+    headers?: Fields;
+    failure?: PreloadFailure | undefined;
+  }> {
     const request = this.#requestFor(file);
     const send = () =>
       this.#context.deps.origin.fetch({
@@ -211,6 +216,7 @@ export class ListedFiles {
     return {
       status,
       size: length,
+      headers: response.headers,
       failure: why ? failureOf(status, why) : this.missedBy(file, response.headers),
     };
   }

@@ -1,9 +1,7 @@
 import { LRUCache } from 'lru-cache';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
+import { START_SEGMENTS } from '../formats/outline.ts';
 import type { References } from './reader.ts';
-
-/** Number of segments that are fetched ahead of a player. Live players start this far from the end (RFC 8216 §6.3.3). */
-const AHEAD = 3;
 
 const MIB = 1024 * 1024;
 /** Estimates the memory of an entry, bytes. */
@@ -30,11 +28,13 @@ export class Playback {
         else this.#segments.set(key, { next: segments[index + 1], isRequested: false, isPersonal });
       });
     const defaults = tracks.filter(({ isDefault }) => isDefault);
-    if (updateMs === undefined) return defaults.flatMap(({ segments }) => segments.slice(0, AHEAD));
+    if (updateMs === undefined) return defaults.flatMap(({ segments }) => segments.slice(0, START_SEGMENTS));
     const watched = tracks.filter(({ segments }) =>
-      segments.slice(-2 * AHEAD).some((key) => this.#segments.peek(key)?.isRequested),
+      segments.slice(-2 * START_SEGMENTS).some((key) => this.#segments.peek(key)?.isRequested),
     );
-    return (watched.length > 0 ? watched : defaults).flatMap(({ segments }) => segments.slice(-AHEAD));
+    return (watched.length > 0 ? watched : defaults).flatMap(({ segments }) =>
+      segments.slice(-START_SEGMENTS),
+    );
   }
 
   /** Records a request for a segment. Returns the segments after it, or undefined if no playlist lists it. */
@@ -43,7 +43,8 @@ export class Playback {
     if (!segment) return undefined;
     segment.isRequested = true;
     const next: ResourceKey[] = [];
-    for (let at = segment.next; at && next.length < AHEAD; at = this.#segments.get(at)?.next) next.push(at);
+    for (let at = segment.next; at && next.length < START_SEGMENTS; at = this.#segments.get(at)?.next)
+      next.push(at);
     return { next, isPersonal: segment.isPersonal };
   }
 }

@@ -13,6 +13,7 @@ import type { FillDetails } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
 import { isSelectable, repeatedRequest } from '../fills/requests.ts';
+import { AnnouncedTimes } from './announced-times.ts';
 import { Calendar } from './calendar.ts';
 
 // Refreshes popular responses shortly before they expire, so that no client waits for a revalidation. If each PoP did
@@ -22,7 +23,7 @@ import { Calendar } from './calendar.ts';
 // parent of this key, which revalidates once for all of them. They then
 // store responses of the same age, so their next refreshes coincide without any coordination.
 //
-// - A response is refreshed only if another request is expected within its lifetime.
+// - A response is refreshed only if another request is expected within its lifetime, or was announced.
 // - Only variants that a background request can select are refreshed, so none that depend on a cookie.
 // - A response that only clients with sessions have read expires. Otherwise they might get the page for guests for ever.
 // - An error never replaces the stored response, and further hits do not repeat a failed refresh.
@@ -40,6 +41,8 @@ const PEERS_NEED_MS = 2_000;
 const PEERS_MARGIN_MS = 100;
 /** Minimum freshness on arrival, real ms. It also ends the refreshes of a response whose expiry does not move. */
 const FRESH_MIN_MS = 2_000;
+/** The same around an announced start, which also covers playlists that live for a second. */
+const ANNOUNCED_FRESH_MIN_MS = LEAD_MIN_MS + PEERS_MARGIN_MS;
 /** Other PoPs report their requests late, so missing demand is checked again, at this share of the lifetime. */
 const RECHECK_SHARE = 1 / 4;
 const RECHECKS = 16;
@@ -78,6 +81,7 @@ const dueAtOf = (stored: StoredResponse, leadMs: number, now: number): number =>
 
 /** Schedules and runs the refreshes of this PoP. */
 export class Refresher {
+  readonly announced = new AnnouncedTimes();
   readonly #context: EdgeContext;
   readonly #fills: Fills;
   readonly #calendar = new Calendar();
@@ -139,7 +143,8 @@ export class Refresher {
     const { demand, isExpectedWithin } = this.#context.deps;
     const leadMs = this.#leadMs(stored);
     if (this.#isClosed || leadMs === undefined) return;
-    if (!isExpectedWithin || !this.#context.options.makesBackgroundRequests) return;
+    const mayExpect = isExpectedWithin && this.#context.options.makesBackgroundRequests;
+    if (!mayExpect && !this.#isAnnounced(stored)) return;
     const { key, key16, variant } = stored.replica;
     const now = demand.now();
     const dueAt = dueAtOf(stored, leadMs, now);
@@ -203,7 +208,10 @@ export class Refresher {
     const { name, earlyMs, dueAt, lifetimeMs, bookedAt, rechecks } = scheduled;
     this.#scheduled.delete(id);
     this.#calendar.release(bookedAt);
-    if (isExpectedWithin?.(name.key16, lifetimeMs)) {
+    const isExpected =
+      this.announced.isNear(name.key16, lifetimeMs, demand.now()) ||
+      (this.#context.options.makesBackgroundRequests && isExpectedWithin?.(name.key16, lifetimeMs));
+    if (isExpected) {
       this.#due.set(id, scheduled);
       if (this.#active < ACTIVE_MAX) void this.#work();
       else this.#limits.active.reject();
@@ -223,7 +231,7 @@ export class Refresher {
     const { speed } = this.#context.deps.demand;
     const freshMs = freshOnArrivalMs(stored) / speed;
     if (
-      freshMs < FRESH_MIN_MS ||
+      freshMs < (this.#isAnnounced(stored) ? ANNOUNCED_FRESH_MIN_MS : FRESH_MIN_MS) ||
       stored.setsCookie ||
       stored.readers === 'members' ||
       isRefusal(stored.status) ||
@@ -231,6 +239,12 @@ export class Refresher {
     )
       return undefined;
     return speed * Math.min(LEAD_MAX_MS, Math.max(LEAD_MIN_MS, LEAD_SHARE * freshMs));
+  }
+
+  #isAnnounced({ replica, status, lifetimeMs }: StoredResponse): boolean {
+    return (
+      status === 200 && this.announced.isNear(replica.key16, lifetimeMs, this.#context.deps.demand.now())
+    );
   }
 
   async #work(): Promise<void> {
@@ -270,7 +284,7 @@ export class Refresher {
       // A response of this age is not yet due for its own refresh.
       younger: {
         variant: name.variant,
-        maxAgeMs: Math.floor(freshOnArrivalMs(stored) - 2 * leadMs - earlyMs),
+        maxAgeMs: Math.max(0, Math.floor(freshOnArrivalMs(stored) - 2 * leadMs - earlyMs)),
         // If the parent does not respond, time must remain for the origin.
         timeoutMs: Math.max(realLeadMs / 2 + originMs, Math.min(PEERS_NEED_MS, latestMs)),
       },
@@ -293,7 +307,8 @@ export class Refresher {
   ): Promise<Replica | undefined> {
     const { deps } = this.#context;
     const clientHeaders = name.clientHeaders ?? details.stored?.clientHeaders;
-    const outgoing = repeatedRequest(this.#context, site, { ...name, clientHeaders });
+    const isNamed = details.stored !== undefined && this.#isAnnounced(details.stored);
+    const outgoing = repeatedRequest(this.#context, site, { ...name, clientHeaders }, { isNamed });
     if (!outgoing || this.#fills.cacheability.wasNotReusable(name.key16) || isNeverCached(site, name.key))
       return undefined;
     const renewed = await this.#fills.complete(

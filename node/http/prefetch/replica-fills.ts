@@ -92,6 +92,7 @@ export class ReplicaFills {
     const request = fillFor(purpose, outgoing, {
       ...details,
       stored: held?.stored,
+      skipsPeers: options.skipsPeers ?? false,
       isSliced: isSizeOfHead(bytes),
     });
     const replica = isFresh ? held.stored.replica : await fills.complete(request);

@@ -1,5 +1,6 @@
 import type { ActorRef } from '../../../actors/kernel/actor.ts';
 import { FileList } from '../../../actors/services/preload/list.ts';
+import type { OwnPreload } from '../../../actors/services/preload/parts.ts';
 import type { DraftedList, PreloadsMessage } from '../../../actors/services/preload/preloads.ts';
 import { type PreloadFinding, type PreloadTables, pageKey } from '../../../actors/services/preload/tables.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
@@ -14,10 +15,18 @@ const ASK_MS = 5 * 60_000;
 /** The operator's access to preloads. Commands go to the actor, and lists are read from the disk. */
 export class PreloadCommands {
   readonly parts: PreloadParts;
+  /** Waits for nothing. */
+  readonly own: () => OwnPreload[];
   readonly #actor: ActorRef<PreloadsMessage>;
   readonly #tables: PreloadTables;
 
-  constructor(parts: PreloadParts, actor: ActorRef<PreloadsMessage>, tables: PreloadTables) {
+  constructor(
+    parts: PreloadParts,
+    actor: ActorRef<PreloadsMessage>,
+    tables: PreloadTables,
+    own: () => OwnPreload[],
+  ) {
+    this.own = own;
     this.parts = parts;
     this.#actor = actor;
     this.#tables = tables;

@@ -80,7 +80,15 @@ export class PreloadDraft {
 
   /** Adds a file, unless it is there already. Throws `RPC_PARAMS` if it is there with another hash. */
   add(file: DraftedFile): void {
-    const url = urlOf(file);
+    this.#add(urlOf(file), file);
+  }
+
+  /** Adds the variant of a file for clients that accept no content coding. */
+  addUncoded(file: DraftedFile): void {
+    this.#add(`${urlOf(file)} identity`, { ...file, acceptEncoding: 'identity' });
+  }
+
+  #add(url: string, file: DraftedFile): void {
     const known = this.#files.get(url);
     if (known?.hash && file.hash && known.hash !== file.hash)
       throw new PresageError('RPC_PARAMS', 'the list names it twice, with different hashes');

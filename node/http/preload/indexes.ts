@@ -20,6 +20,8 @@ export interface IndexDeps {
   readonly files: ListedFiles;
   /** Throws if no site serves the URL. */
   locate(url: string): LocatedFile;
+  /** Whether the caller reads playlists; see `addFilms`. */
+  readonly takesFilms?: boolean;
 }
 
 type Named = Pick<Listed, 'url' | 'isIndex' | 'isOptional'> &
@@ -107,6 +109,13 @@ async function* filesOf(
     yield* decompressed(body, codingOf(headers));
   }
   const { head, whole } = await peek(decoded(), ({ length }) => length >= START_BYTES);
+  // Check this first, or a playlist with complete URLs would pass for a list.
+  if (deps.takesFilms && /^\uFEFF?#EXTM3U|<MPD[\s>]/.test(head.toString('utf8', 0, START_BYTES))) {
+    // Within a loop, so that the body is released.
+    for await (const _ of whole) break;
+    draft.add({ ...index, accept: undefined });
+    return;
+  }
   if (isList(head.toString('utf8', 0, START_BYTES))) {
     const reader = new ListReader('line ', url);
     for await (const lines of linesOf(whole)) yield* lines.flatMap((line) => reader.read(line) ?? []);

@@ -8,10 +8,11 @@ import { forEachOf } from '../../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { type Slice, sliceCount, sliceKey } from '../../../protocol/core/slices.ts';
 import { type VariantId, variantHash, variantId } from '../../../protocol/replication/catalogue/versions.ts';
-import { nameOf, type Preload } from '../../../protocol/replication/preload/preload.ts';
+import { nameOf, PAGE_FILES, type Preload } from '../../../protocol/replication/preload/preload.ts';
 import { failure, type PreloadFailure } from '../../../protocol/replication/preload/progress.ts';
 import { type PreloadRenewal, renewalOf } from '../../../protocol/replication/preload/schedule.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
+import { isPlaylist } from '../prefetch/film.ts';
 import { downloader, type Fetching, failureOf, type Hashes } from '../prefetch/listed-files.ts';
 import type { PreloadParts } from './parts.ts';
 
@@ -66,7 +67,7 @@ export class VerifiedPreloads {
   /** Verifies what is stored. Returns undefined if the file is missing, incomplete, purged or due for renewal. */
   async inStore(file: FileOfSite): Promise<VerificationOutcome | undefined> {
     const stored = await this.#valid(file);
-    return stored && !this.#isDue(stored, 'from')
+    return stored && !this.#isDue(file, stored, 'from')
       ? this.#verify(file, stored, async () => undefined)
       : undefined;
   }
@@ -96,7 +97,7 @@ export class VerifiedPreloads {
     };
     await pull(file.key, { variant });
     const stored = await this.#valid(file);
-    if (!stored || this.#isDue(stored, 'by')) return undefined;
+    if (!stored || this.#isDue(file, stored, 'by')) return undefined;
     return this.#verify(file, stored, (slice) => pull(sliceKey(slice), { isBulk: true, file: file.key }));
   }
 
@@ -130,7 +131,7 @@ export class VerifiedPreloads {
       if (refusal) return failed(refusal);
     }
     const stored = await this.#valid(file);
-    if (!stored || this.#isDue(stored, 'from')) return this.#fromOrigin(file, stored, how);
+    if (!stored || this.#isDue(file, stored, 'from')) return this.#fromOrigin(file, stored, how);
     const outcome = await this.#complete(file, stored, how);
     const { provenance, requestedAt } = stored.replica;
     const isOwnAndNew = !provenance && requestedAt >= demand.at(this.#revisedAt);
@@ -178,13 +179,17 @@ export class VerifiedPreloads {
     return found?.validity === 'valid' && found.stored.status === 200 ? found.stored : undefined;
   }
 
-  #renewalOf({ replica, bornAt, lifetimeMs }: StoredResponse): PreloadRenewal | undefined {
-    return renewalOf(replica.receivedAt, bornAt + lifetimeMs, this.#preload.files);
+  /** The playlists of a film live much shorter than its segments, but they are few, and lead its list. */
+  #renewalOf({ key, isLeading }: FileOfSite, stored: StoredResponse): PreloadRenewal | undefined {
+    const { replica, bornAt, lifetimeMs, headers } = stored;
+    const { files } = this.#preload;
+    const alike = isLeading && isPlaylist(key, headers) ? Math.min(files, PAGE_FILES) : files;
+    return renewalOf(replica.receivedAt, bornAt + lifetimeMs, alike);
   }
 
-  #isDue(stored: StoredResponse, limit: keyof PreloadRenewal): boolean {
+  #isDue(file: FileOfSite, stored: StoredResponse, limit: keyof PreloadRenewal): boolean {
     const { demand } = this.#parts;
-    const renewal = this.#renewalOf(stored);
+    const renewal = this.#renewalOf(file, stored);
     if (renewal) return demand.now() >= renewal[limit];
     // A response that expired before the preload may be of any age.
     return !stored.fresh(demand.now()) && stored.replica.receivedAt < demand.at(this.#revisedAt);
@@ -237,7 +242,7 @@ export class VerifiedPreloads {
     const { sha256, listed } = hashes;
     if (listed !== (file.hash ?? listed)) return giveUp(failure('wrong-hash', listed));
     const held = { sha256, size: stored.file?.size ?? stored.replica.size, contents };
-    const renewal = this.#renewalOf(stored);
+    const renewal = this.#renewalOf(file, stored);
     return { kept: [...kept].sort(), held, failure: undefined, stored, renewal };
   }
 }

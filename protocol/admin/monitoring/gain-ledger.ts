@@ -31,7 +31,13 @@ export type GainFigure =
   | 'replicatedPeerBytes'
   | 'replicatedOriginBytes'
   | 'replacedPeerBytes'
-  | 'replacedOriginBytes';
+  | 'replacedOriginBytes'
+  | 'preloadUses'
+  | 'preloadSavedMs'
+  // These describe the present. They are added to the last day of a report, and never saved.
+  | 'readyFiles'
+  | 'readyRequests'
+  | 'preloadFiles';
 /** A missing figure is 0. */
 export type GainTally = Partial<Record<GainFigure, number>>;
 
@@ -112,13 +118,17 @@ export class GainLedger {
     return changed.map(([place, { day, sites }]) => [String(place), { day, sites: [...sites] }]);
   }
 
-  report({ site: wanted, lastDay, days: length }: GainRequest): GainReport {
+  /** `present`: further figures of the last day, by site. */
+  report({ site: wanted, lastDay, days: length }: GainRequest, present: GainDay['sites'] = []): GainReport {
     const sites = new Map<string, GainTally>();
     const days = Array.from({ length }, (_, index) => {
       const day = lastDay - length + 1 + index;
       const held = this.#places.get(day % DAYS_MAX);
       const sum: GainTally = {};
-      for (const [site, figures] of held?.day === day ? held.sites : []) {
+      for (const [site, figures] of [
+        ...(held?.day === day ? held.sites : []),
+        ...(day === lastDay ? present : []),
+      ]) {
         if (site !== (wanted ?? site)) continue;
         addTally(sum, figures);
         sites.set(site, addTally(sites.get(site) ?? {}, figures));

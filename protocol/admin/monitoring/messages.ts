@@ -122,10 +122,13 @@ const anyKind = v.pipe(
 const copiedWith = <S extends v.GenericSchema>(kind: S) =>
   v.nullable(v.object({ at: whole, kind, chance: amount }));
 
+/** The `detail` of a resource that is `held`, but that no client gets without a revalidation. */
+export const EXPIRED = 'expired';
+
 /** One resource at one PoP. */
 const copyReport = v.object({
   state: v.picklist(['ahead', 'held', 'pulling', 'missing', 'unneeded']),
-  /** Progress, or the reason why the resource is not replicated. */
+  /** Progress, `EXPIRED`, or the reason why the resource is not replicated. */
   detail: text(64),
   responses: uint(0xffff_ffff),
   size: whole,

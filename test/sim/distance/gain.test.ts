@@ -27,7 +27,7 @@ it('enters an unused replica as a cost, and its first use as the miss that it re
   await cluster.finish(announce.call({ url: STALE_HOST + path, at: far.demand.now() + 20_000 }, far, CALL));
   await cluster.wait(15_000);
   const unused = await gain();
-  expect(unused.summary).toMatch(/^Nothing was gained: .* more/);
+  expect(unused.summary).toMatch(/^2 files are ready for \d+ expected requests each\. .* more/);
   expect(unused.summary).toMatch(/no client has requested yet: .* through announcements\.$/);
   expect(unused.total.costs).toEqual([{ kind: 'announcement', unusedBytes: 2 * SIZE }]);
   expect(unused.total.replicated.originBytes + unused.total.replicated.peerBytes).toBe(2 * SIZE);
@@ -51,5 +51,5 @@ it('enters an unused replica as a cost, and its first use as the miss that it re
   await cluster.add(FAR, 10_000);
   await open(FAR);
   await cluster.wait(100);
-  expect((await gain()).total).toEqual(total);
+  expect((await gain()).total).toEqual({ ...total, ready: expect.anything() });
 });

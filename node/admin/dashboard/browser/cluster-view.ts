@@ -36,7 +36,7 @@ export function clusterView(overview: Overview): Markup {
 
 function upcomingList({ upcoming }: Overview): Markup {
   if (upcoming.length === 0)
-    return note('Nothing is announced, and nothing expires or fills up within 30 days.');
+    return note('Nothing is announced or due, and nothing expires or fills up within 30 days.');
   const items = upcoming.map(
     ({ at, what, detail }) => html`<li>${time(at)}<div>${what}${note(prose(detail))}</div></li>`,
   );

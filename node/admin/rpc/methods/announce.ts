@@ -23,7 +23,7 @@ import {
   table,
 } from '../../../platform/terminal.ts';
 import { listed } from '../../../platform/wording.ts';
-import { checkFile } from '../results/announced-file.ts';
+import { checkAnnounced } from '../results/announced-file.ts';
 import { boolean, count, instant, integer, list, named, nullable, text } from '../results/fields.ts';
 import {
   keysOf,
@@ -35,6 +35,7 @@ import {
   siteOfHost,
   splitUrl,
 } from '../results/names.ts';
+import { isReady, type PlacementSource } from '../results/placements.ts';
 import { type PreloadNeeds, targetsOf } from '../results/preload.ts';
 import { ASK_MS, method } from './method.ts';
 
@@ -54,6 +55,7 @@ interface Needs extends Naming, PreloadNeeds {
   readonly config: Pick<Config, 'mirror'>;
   readonly demand: DemandClock;
   readonly drafts: Drafts;
+  readonly monitor: PlacementSource;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
   readonly peers: Peers;
   readonly streams: Streams;
@@ -71,7 +73,9 @@ export const announce = method({
       integer(1, BANDWIDTH_MAX, 'Rate of all viewers of a stream together, bytes per second'),
     ),
     check: v.optional(
-      boolean('Whether to ask the origin for the size and status of the URL, with HEAD'),
+      boolean(
+        'Whether to ask the origin for the size and status of the URL, with HEAD, and for the playlists of a film',
+      ),
       true,
     ),
   }),
@@ -80,7 +84,8 @@ export const announce = method({
     at: instant('When demand starts, demand time'),
     stored: boolean('Whether the announcement survives a restart'),
     pops: count('PoPs that may replicate the file'),
-    bytes: nullable(count('Size of the file; null if unknown')),
+    files: count('Files that are known to be replicated: for a playlist, also the start of each rendition'),
+    bytes: nullable(count('Their size; null if unknown')),
     copyingMs: nullable(count('Time that a PoP needs for it, at the bandwidth limit of this one, ms')),
     warnings: list(v.string(), 'Reasons why the announcement may have no effect. It is made all the same'),
   }),
@@ -112,19 +117,20 @@ export const announce = method({
       site: siteOfHost(daemon.sites, host),
       scheme: /^\s*(https?):/i.exec(url)?.[1]?.toLowerCase(),
     };
-    const { size, warning } = check ? await checkFile(daemon, located) : {};
+    const { size, files = 1, warnings: ofFiles = [] } = check ? await checkAnnounced(daemon, located) : {};
     const pops = targetsOf(daemon, announcement, located.site).length;
     const ms = size === undefined ? null : copyingMsOf(daemon, size);
     const warnings = [
       timeWarning(daemon.demand, at, ms ?? 0),
-      warning,
+      ...ofFiles,
       pops === 0 && name !== undefined && `the region ${name} has no PoP that the site ${site} allows`,
     ].filter((one) => typeof one === 'string');
-    return { key, key16, at, stored: true, pops, bytes: size ?? null, copyingMs: ms, warnings };
+    return { key, key16, at, stored: true, pops, files, bytes: size ?? null, copyingMs: ms, warnings };
   },
 
-  print: ({ key, at, pops, bytes: size = null, copyingMs: ms }) =>
+  print: ({ key, at, pops, files = 1, bytes: size = null, copyingMs: ms }) =>
     `${printable(key)}: demand announced for ${formatInstant(at)}` +
+    (files > 1 ? `\n${files} files with the start of each rendition` : '') +
     (size === null
       ? ''
       : `\n${bytes(size)} for ${counted(pops, 'PoP')}; at the bandwidth limit for replication, that takes ${span(ms ?? 0)}`),
@@ -145,7 +151,10 @@ function timeWarning(demand: DemandClock, at: number, neededMs: number): string 
   return `the file will be late, because replication begins at most ${span(LEAD_MS)} before; \`presage preload\` begins at once`;
 }
 
-async function openAnnouncements({ actors, demand }: Needs): Promise<ListedAnnouncement[]> {
+export async function openAnnouncements({
+  actors,
+  demand,
+}: Pick<Needs, 'actors' | 'demand'>): Promise<ListedAnnouncement[]> {
   const all = await actors.announcer.ask<readonly ListedAnnouncement[]>(
     (reply) => ({ type: 'list', reply }),
     ASK_MS,
@@ -176,6 +185,9 @@ export const announceList = method({
         region: nullable(text('The region of the demand; null for all')),
         by: text('Name of the PoP on which it was made'),
         storedAt: count('Number of PoPs that are known to store the file'),
+        readyAt: count(
+          'Number of PoPs at which it is fresh, for a playlist with the start of each rendition',
+        ),
       }),
       'Announcements up to ten minutes after their start, the earliest first. A PoP that has just started learns those of others within a minute',
     ),
@@ -186,6 +198,7 @@ export const announceList = method({
     const { replicas } = daemon.store;
     const open = await openAnnouncements(daemon);
     await Promise.all(open.map((one) => lookUpName(daemon, one)));
+    const placements = await daemon.monitor.placements(open.map(({ key16 }) => key16));
     return {
       announcements: open.map(({ key16, at, expect, region = null, by }) => ({
         ...keysOf(daemon, key16),
@@ -195,6 +208,7 @@ export const announceList = method({
         by: popName(daemon, by),
         storedAt:
           replicas.holders(key16, daemon.peers.connected()).length + Number(replicas.catalogue.has(key16)),
+        readyAt: placements.get(key16)?.filter(isReady).length ?? 0,
       })),
     };
   },
@@ -203,13 +217,14 @@ export const announceList = method({
     announcements.length === 0
       ? 'no announcements'
       : table(
-          ['start', '>requests', 'region', 'by', '>stored at', 'resource'],
+          ['start', '>requests', 'region', 'by', '>stored at', '>ready at', 'resource'],
           announcements.map((one) => [
             formatInstant(one.at),
             one.expect,
             one.region ?? 'all',
             one.by,
             counted(one.storedAt, 'PoP'),
+            one.readyAt === undefined ? null : counted(one.readyAt, 'PoP'),
             one.key,
           ]),
         ),

@@ -1,13 +1,15 @@
 import * as v from 'valibot';
+import { LEAD_MS } from '../../../../actors/forecasts/announcer.ts';
 import type { ForecastExplanation, PlanState } from '../../../../actors/forecasts/forecaster.ts';
 import type { ReplicatorStatus } from '../../../../actors/replication/replicator.ts';
 import type { Routing } from '../../../../actors/steering/router.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import { shownUrl } from '../../../../protocol/admin/monitoring/shown-url.ts';
 import type { DecidedResource } from '../../../../protocol/consensus/decision/participant.ts';
-import { isKey16, type PopId } from '../../../../protocol/core/ids.ts';
+import { isKey16, type Key16, type PopId, type SiteId } from '../../../../protocol/core/ids.ts';
 import type { Clock, DemandClock } from '../../../../protocol/core/ports/clock.ts';
 import type { NewFileExplanation } from '../../../../protocol/placement/families.ts';
+import type { SourceTimes } from '../../../../protocol/placement/fetch-times.ts';
 import type { UtilityExplanation } from '../../../../protocol/placement/replica-utility.ts';
 import type { ReplicationKind } from '../../../../protocol/placement/replication-accounts.ts';
 import type { ReplicationRefusal } from '../../../../protocol/placement/utility.ts';
@@ -17,6 +19,7 @@ import { rulesOf } from '../../../../protocol/sites/effective-rules.ts';
 import type { Identity } from '../../../cluster/identity.ts';
 import type { EdgeCore } from '../../../http/edge.ts';
 import type { Cacheability } from '../../../http/fills/cacheability.ts';
+import type { Premieres } from '../../../http/prefetch/premieres.ts';
 import type { PreloadCommands } from '../../../http/preload/commands.ts';
 import { unkeyedIn } from '../../../http/semantics/unkeyed.ts';
 import {
@@ -31,7 +34,7 @@ import type { Store } from '../../../storage/storage.ts';
 import { boolean, choice, instant, list, named, nullable, resource, text } from '../results/fields.ts';
 import { keysOf, type Naming, popName, resourceOf, splitUrl, stampText } from '../results/names.ts';
 import { newFileStory } from '../results/new-files.ts';
-import { EXCLUSIONS, reasonOf } from '../results/reasons.ts';
+import { type Announced, EXCLUSIONS, reasonOf } from '../results/reasons.ts';
 import { currentTargets } from '../results/routes.ts';
 import {
   type DescribedRequest,
@@ -41,6 +44,7 @@ import {
   type RulesFinding,
 } from '../results/rules.ts';
 import { explainForecast, replicatorStatus } from './actor-queries.ts';
+import { openAnnouncements } from './announce.ts';
 import { method } from './method.ts';
 
 /** Forecasts and weights are integers, thousandths. */
@@ -70,9 +74,10 @@ interface State {
 interface Needs extends Naming {
   readonly routing: { readonly current: Routing };
   readonly store: Pick<Store, 'replicas' | 'utility'>;
-  readonly actors: Pick<Actors, 'forecaster' | 'replicator'>;
+  readonly actors: Pick<Actors, 'announcer' | 'forecaster' | 'replicator'>;
   readonly edge: {
     readonly core: Pick<EdgeCore, 'seen' | 'clients'>;
+    readonly premieres: Pick<Premieres, 'isFresh' | 'startOf'>;
     readonly fills: { readonly cacheability: Pick<Cacheability, 'whyUncacheable'> };
   };
   readonly releases: Pick<PreloadCommands, 'keeping'>;
@@ -115,6 +120,8 @@ export const explain = method({
     const keeping = await daemon.releases.keeping(replicas.map(({ id }) => id));
     const [release] = keeping.sort((a, b) => b.until - a.until);
     const standing = held ? store.replicas.validity(held) : 'gone';
+    const isExpired = standing === 'valid' && !(await daemon.edge.premieres.isFresh(key16));
+    const announcement = await announcementOf(daemon, key16);
     const newFile = store.utility.families.explain(key16);
     const rules = rulesFor(
       daemon,
@@ -138,6 +145,8 @@ export const explain = method({
               targets,
               source: standing === 'gone' ? undefined : held?.source,
               result,
+              isExpired,
+              announcement,
               index: newFile?.rates && newFile.index,
               action: rules?.action,
               uncacheable,
@@ -152,13 +161,16 @@ export const explain = method({
       steps: [
         ...(rules ? [stepOf('rules', rules.verdict, rules.facts)] : []),
         demandStep(explanation.demand, nameOf),
+        ...(announcement ? [stepOf('demand', announcement.text, {}, { at: announcement.at })] : []),
         ...(newFile ? newFileSteps(newFile, daemon.demand.now()) : []),
         ...forecastSteps(explanation.forecasts),
         ...decisionSteps(explanation, state, nameOf),
         ...targetSteps(targets, identity.self, nameOf),
-        ...utilitySteps(utility, state),
+        ...utilitySteps(utility, state, store.utility.fetchTimes.of(site ?? held?.site ?? ('' as SiteId))),
         ...transferSteps(result),
-        ...(held ? [servingStep(held, standing, store.replicas.catalogue.storedSlices(held))] : []),
+        ...(held
+          ? [servingStep(held, isExpired ? 'expired' : standing, store.replicas.catalogue.storedSlices(held))]
+          : []),
       ],
     };
   },
@@ -187,6 +199,19 @@ function formatStep({ step: stage, verdict, code, at, facts }: Step, isVerbose: 
   const title = stage === 'proposals' ? 'forecast' : stage;
   const head = `${title}${when}: ${verdict}${code === null ? '' : ` [${code}]`}`;
   return [head, ...figures].map(printable).join('\n');
+}
+
+/** Returns the earliest announcement of a resource, or of a stored playlist to whose start it belongs. */
+async function announcementOf(daemon: Needs, key16: Key16): Promise<Announced | undefined> {
+  for (const { key16: announced, at } of await openAnnouncements(daemon)) {
+    const [playlist, ...parts] = announced === key16 ? [] : await daemon.edge.premieres.startOf(announced);
+    if (announced !== key16 && !parts.some((part) => part.key16 === key16)) continue;
+    const hasBegun = daemon.demand.now() >= at - LEAD_MS;
+    const what = playlist ? `it belongs to the start of ${playlist.key}, which is` : 'it is';
+    const begins = `replication ${hasBegun ? 'began' : 'begins'} at ${formatInstant(at - LEAD_MS)}`;
+    return { at, hasBegun, text: `${what} announced for ${formatInstant(at)}, and ${begins}` };
+  }
+  return undefined;
 }
 
 /** Returns undefined if the URL is unknown, or if its site has no rules. */
@@ -327,7 +352,11 @@ const REFUSALS: Readonly<Record<ReplicationRefusal, string>> = {
 };
 
 /** The utility, compared with the last evicted response, and whether it justifies replication. */
-function utilitySteps(explanation: UtilityExplanation | undefined, { isHeld, isAlone }: State): Step[] {
+function utilitySteps(
+  explanation: UtilityExplanation | undefined,
+  { isHeld, isAlone }: State,
+  origin: SourceTimes,
+): Step[] {
   if (!explanation) return [];
   const { requestsPerHour, savedMs, bytes, utility, lastEvicted, copy } = explanation;
   const product = `${figure(requestsPerHour)} requests per hour × ${Math.round(savedMs)} ms saved`;
@@ -337,7 +366,7 @@ function utilitySteps(explanation: UtilityExplanation | undefined, { isHeld, isA
       : `the last evicted response had a utility of ${perMiBHour(lastEvicted)}`;
   const verdict = `${product} ÷ ${formatBytes(bytes)} = ${perMiBHour(utility)} ms per MiB and hour; ${evicted}`;
   const facts = { requestsPerHour, savedMs, bytes };
-  const steps = [stepOf('plan', verdict, facts), missStep(explanation.miss, isAlone)];
+  const steps = [stepOf('plan', verdict, facts), missStep(explanation.miss, isAlone, origin)];
   if (!copy || (isAlone && !isHeld && copy.kind === 'demand')) return steps;
   const { kind, refusal } = copy;
   const [chance, trust] = [figure(copy.chance), figure(copy.trust)];
@@ -349,14 +378,26 @@ function utilitySteps(explanation: UtilityExplanation | undefined, { isHeld, isA
   return [...steps, stepOf('plan', outcome, { chance, trust }, { code: refusal ?? null })];
 }
 
-function missStep({ originMs, peerMs, source }: UtilityExplanation['miss'], isAlone: boolean): Step {
-  const fromOrigin = `a miss would take ${Math.round(originMs)} ms from the origin`;
+/** States only what was measured. Until it has seen a body arrive, the estimate takes the origin's own time for distance. */
+function missStep(
+  { originMs, peerMs, source }: UtilityExplanation['miss'],
+  isAlone: boolean,
+  { firstByteMs }: SourceTimes,
+): Step {
+  const fromOrigin =
+    firstByteMs === undefined
+      ? 'this PoP has not measured the time of the origin yet'
+      : `the origin has taken ${Math.round(firstByteMs)} ms to begin a response`;
   const winner = source === 'peer' ? 'that PoP' : 'the origin';
   const verdict =
     peerMs === undefined
       ? `${fromOrigin}${isAlone ? '' : '; no other PoP stores it'}`
-      : `${fromOrigin} and ${Math.round(peerMs)} ms from the nearest PoP that stores it; by cost, ${winner} wins`;
-  const facts = { originMs, ...(peerMs !== undefined && { peerMs }) };
+      : `${fromOrigin}; a miss would take about ${Math.round(peerMs)} ms from the nearest PoP that stores it; by cost, ${winner} wins`;
+  const facts = {
+    originMs,
+    measuredFirstByteMs: firstByteMs ?? null,
+    ...(peerMs !== undefined && { peerMs }),
+  };
   return stepOf('plan', verdict, facts);
 }
 
@@ -373,6 +414,7 @@ function transferSteps(result: ReplicatorStatus['result']): Step[] {
 
 const SERVING = {
   valid: 'served from this PoP',
+  expired: 'expired; the next client waits for a revalidation, unless a stale response may be served',
   stale: 'served from this PoP after revalidation',
   gone: 'purged, or fetched under other rules',
 } as const;

@@ -83,7 +83,10 @@ const result = v.object({
   lastHour: byteTotals('Sums over all PoPs in the last hour'),
   readOnly: v.optional(boolean('Set if the token of the caller only reads')),
   pops: list(pop, 'All PoPs, by name'),
-  upcoming: list(dated, 'Announced demand, disks that fill up and certificates that expire, earliest first'),
+  upcoming: list(
+    dated,
+    'Announced demand, preloads that are due or have failed, disks that fill up and certificates that expire, earliest first',
+  ),
   begun: list(dated, 'Announced demand that has just begun'),
   unusedShare: nullable(
     number('Share of the replicated bytes of all PoPs that no client has requested so far'),

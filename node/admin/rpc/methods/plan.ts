@@ -6,8 +6,12 @@ import type { Identity } from '../../../cluster/identity.ts';
 import { bytes, counted, decimal, table } from '../../../platform/terminal.ts';
 import { boolean, choice, count, instant, limit, list, named, number, text } from '../results/fields.ts';
 import { keysOf, type Naming, popName } from '../results/names.ts';
+import { isExpired, type PlacementSource } from '../results/placements.ts';
 import { PLACEMENT_VALUES, placementFields, targetFields, targetValues } from '../results/retired.ts';
 import { ASK_MS, method } from './method.ts';
+
+/** Maximum number of resources about which the PoPs are asked. */
+const ASKED_MAX = 500;
 
 const placement = v.object({
   ...named,
@@ -18,6 +22,9 @@ const placement = v.object({
       pop: text('Peer id'),
       name: text('Name of the PoP'),
       held: boolean('Whether it stores the resource'),
+      expired: boolean(
+        `Whether its first client would wait for a revalidation; known for the first ${ASKED_MAX} resources`,
+      ),
       ...targetFields,
     }),
     'PoPs to which DNS sends the clients, most expected requests first',
@@ -28,6 +35,7 @@ const placement = v.object({
 interface Needs extends Pick<Naming, 'names' | 'store' | 'nameOf'> {
   readonly actors: Pick<Actors, 'forecaster'>;
   readonly identity: Identity;
+  readonly monitor: PlacementSource;
 }
 
 export const plan = method({
@@ -56,6 +64,9 @@ export const plan = method({
       ASK_MS,
     );
     const { epoch, basis, madeAt, resources, bytes: size } = listed;
+    const states = await daemon.monitor.placements(
+      listed.listed.slice(0, ASKED_MAX).map(({ key16 }) => key16),
+    );
     return {
       epoch,
       state: basis,
@@ -68,7 +79,9 @@ export const plan = method({
         bytes: one.size,
         targets: one.targets.map((target) => {
           const held = holds(daemon, one.key16, target);
-          return { pop: target, name: popName(daemon, target), held, ...targetValues(held) };
+          const name = popName(daemon, target);
+          const expired = states.get(one.key16)?.some((at) => at.pop.name === name && isExpired(at)) ?? false;
+          return { pop: target, name, held, expired, ...targetValues(held) };
         }),
         ...PLACEMENT_VALUES,
       })),
@@ -81,7 +94,9 @@ export const plan = method({
       one.key,
       decimal(one.expected),
       bytes(one.bytes),
-      one.targets.map(({ name, held }) => (held ? `${name} (held)` : name)).join(', '),
+      one.targets
+        .map(({ name, held, expired }) => (expired ? `${name} (expired)` : held ? `${name} (held)` : name))
+        .join(', '),
     ]);
     const head = `epoch ${epoch}, ${basis}: ${counted(resources, 'resource')}, ${bytes(size)}`;
     if (rows.length === 0) return `${head}\nnothing is planned: no requests are expected yet`;

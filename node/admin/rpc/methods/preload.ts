@@ -17,7 +17,9 @@ import { EXAMPLES_MAX } from '../../../../protocol/replication/preload/progress.
 import { STORED_KEY_MAX } from '../../../../protocol/sites/key.ts';
 import type { Sites } from '../../../../protocol/sites/sites.ts';
 import type { ClusterDocuments } from '../../../cluster/documents.ts';
+import { isPlaylist } from '../../../http/prefetch/film.ts';
 import type { Drafts, LocatedFile, PreloadDraft } from '../../../http/preload/drafts.ts';
+import { addFilms } from '../../../http/preload/films.ts';
 import { addIndex } from '../../../http/preload/indexes.ts';
 import { survey } from '../../../http/preload/survey.ts';
 import { bytes, counted, instant as formatInstant, printable, table } from '../../../platform/terminal.ts';
@@ -32,6 +34,7 @@ import {
   progress,
   progressOf,
   progressText,
+  skippedText,
   targetsOf,
 } from '../results/preload.ts';
 import { outlooks, outlooksOf, outlookTable } from '../results/preload-estimate.ts';
@@ -87,6 +90,7 @@ export const preloadStart = method({
     files: v.optional(files),
     draft: v.optional(draft),
     index: v.optional(text('URL of a list or an index that names the files')),
+    segments: v.optional(boolean('Whether HLS and DASH playlists stand for their whole films'), false),
     at: v.optional(instant('Deadline')),
     region: v.optional(text('Only the PoPs of this region')),
     keepMs: v.optional(
@@ -106,6 +110,10 @@ export const preloadStart = method({
     skipped: count('URLs in the index that are left out: those of other hosts, and the next two kinds'),
     tooLong: count('URLs that are too long to be stored'),
     lacking: count('Package lists that the index names and the origin lacks'),
+    barePlaylists: count('Playlists in a preload without `segments`, if it has no other files'),
+    skippedSegments: count(
+      'URLs in playlists that are left out: those of other sites, with a token, or which a rule passes on',
+    ),
   }),
 
   async run(params, daemon: Needs, { signal }) {
@@ -116,13 +124,21 @@ export const preloadStart = method({
     if (at !== undefined && Math.abs(at - clock.now()) > SPAN_MAX_MS)
       throw new PresageError('RPC_PARAMS', `at: ${formatInstant(at)} is more than a year from now`);
     const drafted = addFiles(daemon.drafts.take(params.draft), params.files ?? [], daemon);
-    const indexing = { files: preloads.parts.files, locate: (url: string) => locate(daemon, url) };
+    const indexing = {
+      files: preloads.parts.files,
+      locate: (url: string) => locate(daemon, url),
+      takesFilms: params.segments,
+    };
     const {
       foreign = 0,
       tooLong = 0,
       lacking = 0,
     } = params.index === undefined ? {} : await addIndex(drafted, params.index, indexing, signal);
-    const listed = drafted.files();
+    const skippedSegments = params.segments ? await addFilms(drafted, preloads.parts, signal) : 0;
+    const named = drafted.files();
+    const playlists = named.filter(({ key }) => isPlaylist(key));
+    // Put the playlists of films first, where they are kept fresh; see `VerifiedPreloads`.
+    const listed = params.segments ? [...new Set([...playlists, ...named])] : named;
     const { sizeOf, estimated, failures } = await survey(preloads.parts, listed);
     const common = { id: preloadId(listed, region), region, at, isCancelled: false, issuer: self.pop };
     const until = Math.max(clock.now(), at ?? 0) + keepMs;
@@ -168,13 +184,15 @@ export const preloadStart = method({
       skipped: foreign + tooLong + lacking,
       tooLong,
       lacking,
+      barePlaylists: !params.segments && playlists.length === named.length ? playlists.length : 0,
+      skippedSegments,
     };
   },
 
   print(result) {
     const { files: total, estimated, failing, problems, skipped, at, until } = result;
-    // A daemon of an earlier release states neither.
-    const { tooLong = 0, lacking = 0 } = result;
+    // A daemon of an earlier release states none of these.
+    const { tooLong = 0, lacking = 0, barePlaylists = 0, skippedSegments = 0 } = result;
     const foreign = skipped - tooLong - lacking;
     const size =
       estimated === total ? 'size unknown' : `${estimated > 0 ? 'about ' : ''}${bytes(result.bytes)}`;
@@ -187,6 +205,9 @@ export const preloadStart = method({
       foreign > 0 && `skipped ${counted(foreign, 'URL')} of other hosts`,
       tooLong > 0 && `warning: skipped ${counted(tooLong, 'URL')} of more than ${STORED_KEY_MAX} characters`,
       lacking > 0 && `skipped ${counted(lacking, 'package list')} that the origin lacks`,
+      skippedSegments > 0 && `warning: ${skippedText(skippedSegments)}`,
+      barePlaylists > 0 &&
+        `warning: this loads ${counted(barePlaylists, 'playlist')}, but no segments; add --segments to load the whole film`,
       result.started ? `preload ${result.id} has started` : 'nothing was started',
     ]
       .filter((line) => line !== false)

@@ -71,6 +71,27 @@ const figures = {
     'What the misses would have fetched that these first requests replaced. The difference is the cost',
   ),
   originBytes: count('All data received from origins, bytes'),
+  ready: v.optional(
+    v.pipe(
+      v.object({
+        files: count('Their number, counted at each PoP'),
+        requests: count('Requests that are forecast or announced for them'),
+      }),
+      v.description('Fresh replicas that wait for their first request now; only in a period that ends today'),
+    ),
+  ),
+  preloads: v.optional(
+    v.pipe(
+      v.object({
+        files: count('Files that are held now, counted at each PoP; only in a period that ends today'),
+        uses: count('Files that got their first hit'),
+        savedMs: count(
+          'Estimate of the time that these clients would have waited for the headers of a miss, ms',
+        ),
+      }),
+      v.description('Preloads, which are no part of the gain and cost of replication'),
+    ),
+  ),
 };
 type Figures = v.InferOutput<v.ObjectSchema<typeof figures, undefined>>;
 
@@ -125,6 +146,8 @@ export function gainFigures(tally: GainTally): Figures {
     replicated: { peerBytes: of('replicatedPeerBytes'), originBytes: of('replicatedOriginBytes') },
     replaced: { peerBytes: of('replacedPeerBytes'), originBytes: of('replacedOriginBytes') },
     originBytes: of('originBytes'),
+    ready: { files: of('readyFiles'), requests: of('readyRequests') },
+    preloads: { files: of('preloadFiles'), uses: of('preloadUses'), savedMs: of('preloadSavedMs') },
   };
 }
 
@@ -134,16 +157,39 @@ const extraOf = ({ replicated, replaced }: Figures) => ({
   originBytes: replicated.originBytes - replaced.originBytes,
 });
 
-/** Says what replication has gained and cost. An estimate deserves no decimals. */
+/** Says what replication has gained and cost, what waits for its clients, and what preloads have saved. */
 export function gainSummary(all: Figures): string {
-  const { savedShare, savedMs, kinds, replicated, uses } = all;
-  if (replicated.peerBytes + replicated.originBytes + uses === 0)
-    return 'Nothing was gained, because nothing was replicated ahead of a request.';
+  const { replicated, uses } = all;
+  const [gained, ready, preloaded] = [gainOf(all), readyOf(all), preloadsOf(all)];
+  const hasReplicated = replicated.peerBytes + replicated.originBytes + uses > 0;
+  const nothing = hasReplicated
+    ? 'Nothing was gained: clients waited as long as without replication.'
+    : !preloaded && 'Nothing was gained, because nothing was replicated ahead of a request.';
+  const sentences = [gained ?? ready ?? nothing, hasReplicated && costOf(all), gained && ready, preloaded];
+  return sentences.filter(Boolean).join(' ');
+}
+
+function readyOf({ ready }: Figures): string | undefined {
+  if (!ready?.files) return undefined;
+  const expected = counted(Number((ready.requests / ready.files).toPrecision(2)), 'expected request');
+  return ready.files === 1
+    ? `1 file is ready for ${expected}.`
+    : `${ready.files} files are ready for ${expected} each.`;
+}
+
+function preloadsOf({ preloads }: Figures): string | undefined {
+  const { files = 0, uses = 0, savedMs = 0 } = preloads ?? {};
+  if (uses > 0)
+    return `Preloads made ${counted(uses, 'first request')} a hit, which saved about ${span(savedMs)}.`;
+  return files > 0 ? `Preloads hold ${counted(files, 'file')}, without a hit so far.` : undefined;
+}
+
+/** Returns undefined if nothing was gained. An estimate deserves no decimals. */
+function gainOf({ savedShare, savedMs, kinds }: Figures): string | undefined {
   // 100 % would mean that clients did not wait at all.
   const saved = Math.min(99, 100 * savedShare);
   const percentage = Math.round(saved);
-  if (percentage === 0)
-    return `Nothing was gained: clients waited as long as without replication. ${costOf(all)}`;
+  if (percentage === 0) return undefined;
   const causes = [...Map.groupBy(kinds, ({ kind }) => CAUSES[kind])]
     .map(([cause, some]) => ({
       cause,
@@ -156,7 +202,7 @@ export function gainSummary(all: Figures): string {
   );
   const how =
     causes.length > 1 ? `: ${new Intl.ListFormat('en').format(parts)}` : `, through ${causes[0]?.cause}`;
-  return `Clients waited about ${percentage} % less than without replication${how}. ${costOf(all)}`;
+  return `Clients waited about ${percentage} % less than without replication${how}.`;
 }
 
 function costOf(all: Figures): string {
@@ -204,10 +250,13 @@ export function gainLines({
   unreachable,
 }: Omit<Gain, 'days' | 'weeks'>): string[] {
   const time = total.days === 1 ? 'Today' : `In the last ${total.days} days`;
+  const isOfPresent = /^(?:\d|Preloads hold)/.test(summary);
   const missing = `Not included, because unreachable or of an older version: ${listed(unreachable)}.`;
   const rows = sites.map((one) => [one.site, one] as const);
   return [
-    ...`${time}, ${summary.charAt(0).toLowerCase()}${summary.slice(1)}`.split(/(?<=\.) /).map(printable),
+    ...(isOfPresent ? summary : `${time}, ${summary.charAt(0).toLowerCase()}${summary.slice(1)}`)
+      .split(/(?<=\.) /)
+      .map(printable),
     ...(unreachable.length > 0 ? [printable(missing)] : []),
     ...(siteCount > 1 ? ['', gainTable('site', rows)] : []),
     ...(siteCount > sites.length

@@ -172,6 +172,9 @@ export async function progressOf(
 export const failureText = ({ reason, detail }: { reason: FailureReason; detail: string }): string =>
   printable(FAILURES[reason] + (detail && ` (${detail})`));
 
+export const skippedText = (urls: number): string =>
+  `skipped ${counted(urls, 'URL')} in the playlists: Presage requests none of another site, with a token, or which a rule passes on`;
+
 export const namesText = (pops: readonly { readonly name: string }[]): string =>
   printable([...new Set(pops.map(({ name }) => name))].join(', '));
 

@@ -5,6 +5,7 @@ import { QUERY_PREFIXES_MIN } from '../../../../protocol/demand/window.ts';
 import type { Exclusion } from '../../../../protocol/placement/targets.ts';
 import type { Action } from '../../../../protocol/sites/actions.ts';
 import type { Uncacheable } from '../../../http/fills/fill.ts';
+import { asSentence } from '../../../platform/wording.ts';
 
 /** Reasons why a PoP does not receive clients for a region. */
 export const EXCLUSIONS: Readonly<Record<Exclusion, string>> = {
@@ -42,6 +43,14 @@ const UNCACHEABLE: Readonly<Record<Uncacheable, string>> = {
   framing: 'the response has neither a length nor chunks, so it could be incomplete',
 };
 
+export interface Announced {
+  /** Demand ms. */
+  readonly at: number;
+  /** Whether the time for its replication has come. */
+  readonly hasBegun: boolean;
+  readonly text: string;
+}
+
 interface Findings extends Pick<ForecastExplanation, 'demand' | 'targets'> {
   /** Undefined if the resource is not stored. */
   readonly source: ReplicaSource | undefined;
@@ -50,6 +59,8 @@ interface Findings extends Pick<ForecastExplanation, 'demand' | 'targets'> {
   readonly failure?: string | undefined;
   readonly result: ReplicationResult | undefined;
   readonly hasQuery: boolean;
+  readonly isExpired?: boolean;
+  readonly announcement?: Announced | undefined;
   /** Whether this PoP is in no cluster, so that nothing is replicated. */
   readonly isAlone?: boolean;
   /** Names of the unknown request headers for whose values responses are stored. */
@@ -62,7 +73,7 @@ interface Findings extends Pick<ForecastExplanation, 'demand' | 'targets'> {
 
 /** Says in a sentence why a resource is or is not stored at this PoP. */
 export function reasonOf(findings: Findings): string {
-  const { source, hasQuery, demand, action, index, isAlone, unkeyed = [] } = findings;
+  const { source, hasQuery, demand, action, index, isAlone, announcement, unkeyed = [] } = findings;
   if (action) {
     const what = action.kind === 'bypass' ? 'passes it to the origin' : `answers it with ${action.status}`;
     return `This request does not use the cache: the rule ${action.rule.name} ${what}.`;
@@ -71,6 +82,8 @@ export function reasonOf(findings: Findings): string {
   if (!source && findings.failure)
     return `It is not here: its requests get ${findings.failure.replace(/\.$/, '')}.`;
   if (!source) return `It is not here: ${absenceOf(findings)}.`;
+  const announced = announcement ? ` ${asSentence(announcement.text)}` : '';
+  if (findings.isExpired) return `It is here because ${SOURCES[source]}, but it has expired.${announced}`;
   if (index && source === 'plan')
     return `It is here because ${index} lists it as new, and a request here is likely.`;
   if (unkeyed.length > 0)
@@ -80,13 +93,23 @@ export function reasonOf(findings: Findings): string {
       'credential, add it to `harmlessHeaders` of the site.'
     );
   const unshared = hasQuery && !demand && !isAlone ? ` It is not replicated: ${TOO_FEW_NETWORKS}.` : '';
-  return `It is here because ${SOURCES[source]}.${unshared}`;
+  return `It is here because ${SOURCES[source]}.${unshared}${announced}`;
 }
 
 const TOO_FEW_NETWORKS = `too few client networks have requested it; a URL with a query needs ${QUERY_PREFIXES_MIN}`;
 
-function absenceOf({ uncacheable, result, targets, demand, hasQuery, index, isAlone }: Findings): string {
+function absenceOf({
+  uncacheable,
+  result,
+  targets,
+  demand,
+  hasQuery,
+  index,
+  isAlone,
+  announcement,
+}: Findings): string {
   if (uncacheable) return UNCACHEABLE[uncacheable];
+  if (announcement && !(announcement.hasBegun && result)) return announcement.text;
   if (result === 'mirrored') return 'a replica was made and has been evicted or purged';
   if (result) return `the last replication ended with ${result}`;
   const exclusion = targets.every((one) => one.exclusion) ? targets[0]?.exclusion : undefined;

@@ -195,6 +195,8 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     skipped: 1,
     tooLong: 0,
     lacking: 0,
+    barePlaylists: 1,
+    skippedSegments: 1,
   },
   'release.list': { releases: [{ ...release, state: 'active' }] },
   'release.show': preloadProgress,
@@ -329,8 +331,8 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
         expected: 44.5,
         bytes: 1000,
         targets: [
-          { ...pop, held: true, action: 'held', code: null },
-          { pop: '12D3KooWy', name: 'nyc1', held: false, action: 'pull', code: null },
+          { ...pop, held: true, expired: true, action: 'held', code: null },
+          { pop: '12D3KooWy', name: 'nyc1', held: false, expired: false, action: 'pull', code: null },
         ],
         tier: 'disk',
         value: 0,
@@ -412,8 +414,10 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     forecastWeight: 0.08,
     families: [{ index: 'www.example/feed/', files: 12, requested: 9, expectedPerHour: 40, accuracy: 1.2 }],
   },
-  announce: { ...named, at: T, stored: true, pops: 3, bytes: 9_000, copyingMs: 4, warnings: [] },
-  'announce.list': { announcements: [{ ...named, at: T, expect: 9, region: null, by: 'fra1', storedAt: 2 }] },
+  announce: { ...named, at: T, stored: true, pops: 3, files: 1, bytes: 9_000, copyingMs: 4, warnings: [] },
+  'announce.list': {
+    announcements: [{ ...named, at: T, expect: 9, region: null, by: 'fra1', storedAt: 2, readyAt: 1 }],
+  },
   'announce.cancel': { ...named, pending: [] },
   signal: { ...named, taken: false, reason: 'repeated' },
   replicas: {

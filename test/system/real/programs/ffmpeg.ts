@@ -27,6 +27,23 @@ const encode = (stage: Stage, folder: string, { color, seconds }: Film, before: 
 export const encodeOnDemand = (stage: Stage, folder: string, film: Film) =>
   encode(stage, folder, film, '', '-hls_playlist_type vod');
 
+/** Writes a red film of 12 seconds, in two sizes and with sound. `output` has the options of the format. */
+export const encodeRenditions = (stage: Stage, folder: string, output: readonly string[]) =>
+  stage.run(
+    'ffmpeg',
+    [
+      ...`-nostdin -loglevel error -f lavfi -i color=red:size=160x90:rate=${FRAMES_PER_SECOND}:duration=12
+        -f lavfi -i sine=duration=12:sample_rate=8000 -map 0 -map 0 -map 1 -s:v:1 80x44 -b:v:0 90k -b:v:1 40k -c:a aac
+        -c:v libx264 -preset ultrafast -tune zerolatency -threads 1 -g ${FRAMES_PER_SECOND}`.split(/\s+/),
+      ...output,
+    ],
+    { cwd: folder },
+  );
+
+/** Decodes the first second of all renditions. */
+export const begin = (stage: Stage, url: string) =>
+  ffmpeg(stage, `-threads 1 -analyzeduration 100000 -i ${url} -map 0 -t 1 -f null -`);
+
 /** Encodes in real time. With the flag `omit_endlist`, it ends like an encoder that has crashed. */
 export const broadcast = (stage: Stage, folder: string, film: Film, flags: string) =>
   encode(stage, folder, film, '-re', `-hls_list_size 20 -hls_flags temp_file+${flags}`);

@@ -1,0 +1,114 @@
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import { isNeverCached } from '../../../protocol/sites/actions.ts';
+import { STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
+import { FILM_FILES_MAX, type FilmPart } from '../formats/film.ts';
+import { formatOf } from '../formats/formats.ts';
+import { bounded } from '../formats/indexes.ts';
+import { absolute } from '../formats/outline.ts';
+import { type Body, decompressed } from '../formats/text.ts';
+import { codingOf, type Fields } from '../semantics/fields.ts';
+import { keyOf } from './reader.ts';
+
+/** Maximum size of a playlist, bytes. */
+const PLAYLIST_BYTES_MAX = 16 * 1024 * 1024;
+/** Maximum numbers of playlists of a film, and of files of its start. */
+const PLAYLISTS_MAX = 256;
+const START_FILES_MAX = 1_024;
+/** Steps of a scan between two pauses, in which clients are served. */
+const STEPS = 512;
+
+export interface FilmFile extends Pick<FilmPart, 'isPlaylist' | 'bytes'> {
+  readonly key: ResourceKey;
+}
+
+/** The files that one playlist names, or all playlists of a film. */
+export interface Film {
+  readonly files: readonly FilmFile[];
+  readonly isLive: boolean;
+  /** URLs that Presage must not request: those of other sites, with a token or a variable, or which a rule passes on. */
+  readonly skipped: number;
+}
+
+export function isPlaylist(key: string, headers: Fields = []): boolean {
+  const format = formatOf(key, headers);
+  return format === 'hls' || format === 'dash';
+}
+
+/** Returns what an HLS playlist or a DASH manifest names. Throws `INPUT_MALFORMED`, or the error of its body. */
+export async function readPlaylist(
+  { site, key }: { readonly site: Site; readonly key: ResourceKey },
+  { headers, body }: { readonly headers: Fields; readonly body: Body },
+  extent: 'start' | 'whole',
+  clock: Clock,
+): Promise<Film> {
+  const decoded = decompressed(bounded(body, PLAYLIST_BYTES_MAX), codingOf(headers));
+  const pieces: Uint8Array[] = [];
+  for await (const piece of bounded(decoded, PLAYLIST_BYTES_MAX)) pieces.push(piece);
+  const text = new TextDecoder().decode(Buffer.concat(pieces));
+  const isHls = text.startsWith('#EXTM3U');
+  if (!isHls && !/<MPD[\s>]/.test(text))
+    throw new PresageError('INPUT_MALFORMED', 'it is no HLS playlist and no DASH manifest');
+  const scan = isHls
+    ? (await import('../formats/hls.ts')).hlsFilm
+    : (await import('../formats/dash.ts')).dashFilm;
+  const from = { site, host: key.slice(0, key.indexOf('/')) };
+  const files = new Map<ResourceKey, FilmFile>();
+  const scanning = scan(text, `http://${key}`, extent === 'whole');
+  let [skipped, named] = [0, 0];
+  for (let steps = 1; ; steps += 1) {
+    const { done, value: part } = scanning.next();
+    if (done) return { files: [...files.values()], isLive: part, skipped };
+    if (steps % STEPS === 0) await sleep(clock, 0);
+    if (!part || (extent === 'start' && !part.isStart)) continue;
+    if (++named > filesMax(extent)) throw tooMany(filesMax(extent), 'files');
+    const { reference, base, isPlaylist = false, bytes } = part;
+    // Skip a variable that is left, because its value comes from the client.
+    const url = reference.includes('{$') ? undefined : absolute(reference, base, STORED_KEY_MAX);
+    const found = keyOf(url, from);
+    if (!found || found.length > STORED_KEY_MAX || isNeverCached(site, found)) skipped += 1;
+    else addFile(files, { key: found, isPlaylist, bytes });
+  }
+}
+
+/** Returns the files of a film, its playlists first. `read` returns undefined for a playlist that it does not have. */
+export async function filmOf(
+  key: ResourceKey,
+  extent: 'start' | 'whole',
+  read: (key: ResourceKey) => Promise<Film | undefined>,
+): Promise<Film> {
+  const playlists = new Set([key]);
+  const media = new Map<ResourceKey, FilmFile>();
+  let [isLive, skipped] = [false, 0];
+  for (const playlist of playlists) {
+    const named = await read(playlist);
+    isLive ||= named?.isLive ?? false;
+    skipped += named?.skipped ?? 0;
+    for (const file of named?.files ?? [])
+      if (file.isPlaylist) playlists.add(file.key);
+      else addFile(media, file);
+    if (playlists.size > PLAYLISTS_MAX) throw tooMany(PLAYLISTS_MAX, 'playlists');
+    if (media.size > filesMax(extent)) throw tooMany(filesMax(extent), 'files');
+  }
+  const others = [...media.values()].filter((file) => !playlists.has(file.key));
+  return {
+    files: [...[...playlists].map((one) => ({ key: one, isPlaylist: true })), ...others],
+    isLive,
+    skipped,
+  };
+}
+
+/** Of several ranges of one file, the last end counts. */
+function addFile(files: Map<ResourceKey, FilmFile>, file: FilmFile): void {
+  const known = files.get(file.key) ?? file;
+  files.set(file.key, { ...known, bytes: known.bytes && file.bytes && Math.max(known.bytes, file.bytes) });
+}
+
+const filesMax = (extent: 'start' | 'whole'): number =>
+  extent === 'whole' ? FILM_FILES_MAX : START_FILES_MAX;
+
+const tooMany = (max: number, what: string) =>
+  new PresageError('INPUT_MALFORMED', `it leads to more than ${max} ${what}`);

@@ -1,0 +1,151 @@
+import { afterEach, expect, it } from 'vitest';
+import { announce, announceList } from '../../../node/admin/rpc/methods/announce.ts';
+import { explain } from '../../../node/admin/rpc/methods/explain.ts';
+import { preloadCancel, preloadStart } from '../../../node/admin/rpc/methods/preload.ts';
+import { status } from '../../../node/admin/rpc/methods/status.ts';
+import { isExpired } from '../../../node/admin/rpc/results/placements.ts';
+import { hasProblems } from '../../../node/admin/rpc/results/status.ts';
+import { addressIn, STALE_HOST } from '../cluster/operator.ts';
+import { CALL, openServices } from '../world/services.ts';
+import { DistantCluster, FAR, NEAR, NEIGHBOR } from './world.ts';
+
+const MINUTE_MS = 60_000;
+const POPS = [NEAR, FAR, NEIGHBOR];
+const FILM = `http://${STALE_HOST}/film.m3u8`;
+const START = ['/film.m3u8', '/low.m3u8', '/high.m3u8', '/low-0~900.ts', '/high-0~900.ts', '/high-2~900.ts'];
+
+let cluster: DistantCluster;
+let services: Awaited<ReturnType<typeof openServices>>[];
+afterEach(() => cluster.stop());
+
+async function start(lifetimeS: number, ownRequests: 'on' | 'off' = 'on', end = '#EXT-X-ENDLIST') {
+  cluster = await DistantCluster.start({ prefetch: false }, ownRequests);
+  services = await cluster.finish(
+    Promise.all(POPS.map((pop) => openServices(cluster.pop(pop), () => undefined))),
+  );
+  cluster.origin.cacheControl = `max-age=${lifetimeS}`;
+  const put = (path: string, lines: string[]) =>
+    cluster.origin.pages.set(path, { type: 'audio/mpegurl', body: ['#EXTM3U', ...lines].join('\n') });
+  put('/film.m3u8', [
+    '#EXT-X-STREAM-INF:BANDWIDTH=1',
+    'low.m3u8',
+    '#EXT-X-STREAM-INF:BANDWIDTH=2',
+    'high.m3u8',
+  ]);
+  for (const name of ['low', 'high'])
+    put(`/${name}.m3u8`, [...Array.from({ length: 6 }, (_, index) => `${name}-${index}~900.ts`), end]);
+  return services[NEAR]!;
+}
+
+/** Returns the requests of a first viewer at each PoP that are no hits. */
+async function misses(): Promise<string[]> {
+  const asked = POPS.flatMap((pop) =>
+    START.map(async (path) => {
+      const response = await cluster
+        .pop(pop)
+        .request({ host: STALE_HOST, path, address: addressIn(pop, 1), headers: [] });
+      return `${path} ${response?.status} ${response?.headers.get('cache-status')}`;
+    }),
+  );
+  return (await cluster.finish(Promise.all(asked))).filter((line) => !/ 200 .*; hit.*ttl=\d/.test(line));
+}
+
+const announceIn = (ms: number, check = true) =>
+  cluster.finish(
+    announce.call({ url: FILM, at: cluster.pop(NEAR).demandNow + ms, check }, services[NEAR]!, CALL),
+  );
+const explained = (pop: number, resource = FILM) =>
+  cluster.finish(explain.call({ resource }, services[pop]!, CALL));
+const upcoming = async () =>
+  (await cluster.finish(services[FAR]!.monitor.overview())).upcoming.map(
+    ({ what, detail }) => `${what}. ${detail}`,
+  );
+
+it('says when replication begins, and has playlists of a minute fresh at the start', async () => {
+  await start(60);
+  expect(await announceIn(11 * MINUTE_MS)).toMatchObject({ files: 9, warnings: [] });
+  await cluster.wait(6_000);
+  expect((await explained(FAR)).answer).toMatch(
+    /^It is not here: it is announced for .* replication begins at /,
+  );
+  expect((await explained(NEAR, `${STALE_HOST}/low-1~900.ts`)).answer).toContain('belongs to the start of');
+  expect(await upcoming()).toEqual([expect.stringContaining('Replication begins 10 min before.')]);
+  await cluster.wait(11 * MINUTE_MS - 10_000);
+  expect(await upcoming()).toEqual([expect.stringContaining('Ready at 3 of 3 PoPs.')]);
+  const { summary } = await cluster.finish(services[FAR]!.monitor.gain({ days: 1, limit: 1 }));
+  expect(summary).toMatch(/^\d files are ready for 330 expected requests each\./);
+  expect(await misses()).toEqual([]);
+});
+
+it.each([
+  [1, 'on'],
+  [5, 'off'],
+] as const)(
+  'keeps a lifetime of %i s fresh around the start, with own requests %s',
+  async (lifetimeS, own) => {
+    await start(lifetimeS, own);
+    await announceIn(30_000, false);
+    await cluster.wait(30_000);
+    expect(await misses()).toEqual([]);
+  },
+);
+
+it('is not ready while a segment is missing, and calls an expired replica so', async () => {
+  const near = await start(60);
+  cluster.origin.pages.set('/high.m3u8', { type: 'audio/mpegurl', body: '#EXTM3U\ngone\n#EXT-X-ENDLIST' });
+  await announceIn(-9 * MINUTE_MS, false);
+  cluster.origin.admits = () => cluster.origin.requests <= 3;
+  await cluster.wait(20_000);
+  const [listed] = (await cluster.finish(announceList.call({}, near, CALL))).announcements;
+  expect(listed).toMatchObject({ readyAt: 0 });
+  await cluster.wait(3 * MINUTE_MS);
+  const { key16, answer, steps } = await explained(NEAR);
+  expect([answer, steps.at(-1)?.verdict]).toEqual([
+    expect.stringContaining('has expired'),
+    expect.stringMatching(/^expired/),
+  ]);
+  expect(JSON.stringify(steps)).toContain('the origin has taken 50 ms to begin a response');
+  const placements = await cluster.finish(near.monitor.placements([key16 as never]));
+  expect([...placements.values()].flat().map(isExpired)).toEqual([true, true, true]);
+});
+
+it('has the start of a preloaded film fresh at the deadline, however short its lifetime', async () => {
+  const near = await start(2);
+  const at = Math.floor(near.clock.now()) + 30_000;
+  expect(
+    await cluster.finish(preloadStart.call({ index: FILM, segments: true, at }, near, CALL)),
+  ).toMatchObject({ files: 15 });
+  await cluster.wait(25_000);
+  expect(await upcoming()).toEqual([
+    expect.stringMatching(/is due\. 15 files.* Confirmed at 3 of 3 PoPs\.$/),
+  ]);
+  expect(await misses()).toEqual([]);
+});
+
+it('refuses to preload a live stream, and announces only its playlists', async () => {
+  const near = await start(60, 'on', '');
+  await expect(
+    cluster.finish(preloadStart.call({ index: FILM, segments: true }, near, CALL)),
+  ).rejects.toThrow('is live');
+  expect(await announceIn(MINUTE_MS)).toMatchObject({ files: 3 });
+});
+
+it.each([
+  [404, 'has failed'],
+  [503, 'is late'],
+])('reports a preload whose file gets %i, until it is cancelled', async (failure, verb) => {
+  const near = await start(3_600);
+  const isWell = async () => !hasProblems(await cluster.finish(status.call({}, near, CALL)));
+  cluster.origin.faultOf = () => ({ status: failure });
+  const params = { files: [{ url: FILM }], at: Math.floor(near.clock.now()) + 10_000 };
+  const { id } = await cluster.finish(preloadStart.call(params, near, CALL));
+  await cluster.wait(25_000);
+  expect(near.problems(undefined as never)).toContainEqual(
+    expect.objectContaining({ code: 'PRELOAD_FAILED', subject: id }),
+  );
+  expect(await isWell()).toBe(false);
+  expect(await upcoming()).toEqual([expect.stringMatching(`${verb}.* Confirmed at 0 of 3 PoPs`)]);
+  await cluster.finish(preloadCancel.call({ id }, near, CALL));
+  expect(near.problems(undefined as never).map(({ code }) => code)).not.toContain('PRELOAD_FAILED');
+  expect(await upcoming()).toEqual([]);
+});

@@ -1,0 +1,97 @@
+import { describe, expect, it } from 'vitest';
+import { filmOf, readPlaylist } from '../../../node/http/prefetch/film.ts';
+import { systemClock } from '../../../node/platform/clock.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
+import { charterOf } from '../../sim/cluster/operator.ts';
+
+const site = { ...charterOf(30_000, 1).sites[0], hosts: ['v.test', 'w.test'] } as Site;
+const read = (text: string, extent: 'start' | 'whole', key = 'v.test/a/list' as ResourceKey) =>
+  readPlaylist({ site, key }, { headers: [], body: [Buffer.from(text)] }, extent, systemClock);
+const namesOf = async (text: string, extent: 'start' | 'whole') =>
+  (await read(text, extent)).files.map(
+    ({ key, bytes }) => key.replace('v.test/a/', '') + (bytes ? ` ${bytes}` : ''),
+  );
+const hls = (...lines: string[]) => ['#EXTM3U', ...lines].join('\r\n');
+const dash = (periods: string, type = 'static') =>
+  `<MPD type="${type}" mediaPresentationDuration="PT3H">${periods}</MPD>`;
+
+describe('the files of a film', () => {
+  it('are all renditions of a master playlist, and those for seeking only in the whole', async () => {
+    const master = hls(
+      '#EXT-X-SESSION-KEY:METHOD=AES-128,URI="key"',
+      '#EXT-X-MEDIA:TYPE=AUDIO,NAME="a,b",DEFAULT=NO,URI="fr"',
+      '#EXT-X-I-FRAME-STREAM-INF:URI="seek"',
+      ...['low', 'high'].flatMap((name) => ['#EXT-X-STREAM-INF:BANDWIDTH=1', name]),
+    );
+    expect(await namesOf(master, 'start')).toEqual(['fr', 'low', 'high']);
+    expect(await namesOf(master, 'whole')).toEqual(['fr', 'seek', 'low', 'high']);
+  });
+
+  it('leave out keys, tokens, other sites, gaps and the variables of clients', async () => {
+    const media = hls(
+      '#EXT-X-DEFINE:NAME="dir",VALUE="x"',
+      '#EXT-X-KEY:METHOD=AES-128,URI="secret"',
+      '#EXT-X-MAP:URI="{$dir}/init"',
+      ...[
+        '1?token=t',
+        'https://ads.test/2',
+        'http://u:p@v.test/3',
+        '{$user}/4',
+        '#EXT-X-GAP',
+        '5',
+        '//w.test/6',
+      ],
+      '#EXT-X-ENDLIST',
+    );
+    expect(await namesOf(media, 'whole')).toEqual(['x/init', 'w.test/6']);
+    expect((await read(media, 'whole')).skipped).toBe(4);
+  });
+
+  it('start with the first ranges of a single file', async () => {
+    const ranges = ['100@50', '100', '100', '100'].flatMap((range) => [`#EXT-X-BYTERANGE:${range}`, 'all']);
+    const media = hls('#EXT-X-MAP:URI="all",BYTERANGE="50@0"', ...ranges, '#EXT-X-ENDLIST');
+    expect(await namesOf(media, 'start')).toEqual(['all 350']);
+    const indexed =
+      '<Representation bandwidth="8000"><BaseURL>one.mp4</BaseURL><SegmentBase/></Representation>';
+    expect(await namesOf(dash(`<Period>${indexed}</Period>`), 'start')).toEqual([
+      `one.mp4 ${2 ** 20 + 30_000}`,
+    ]);
+  });
+
+  it('start with the first period of a manifest, whose whole may be long', async () => {
+    const period = (name: string, duration: string) =>
+      `<Period duration="${duration}"><SegmentTemplate duration="2" initialization="$RepresentationID$" media="$RepresentationID$-$Number$"/>
+       <Representation id="${name}1"/><Representation id="${name}2"/></Period>`;
+    const manifest = dash(period('a', 'PT3H') + period('b', 'PT4S'));
+    expect((await namesOf(manifest, 'start')).join(' ')).toBe('a1 a1-1 a1-2 a1-3 a2 a2-1 a2-2 a2-3');
+    expect(await namesOf(manifest, 'whole')).toHaveLength(2 * 5_401 + 2 * 3);
+    expect(await read(dash(period('a', 'PT3H'), 'dynamic'), 'whole')).toMatchObject({
+      isLive: true,
+      files: { length: 2 },
+    });
+  });
+
+  it('end at playlists that name each other, or ever new ones, and at other formats', async () => {
+    const naming = (next: (key: string) => string) => (key: ResourceKey) =>
+      read(hls('#EXT-X-STREAM-INF:', next(key)), 'start', key);
+    const first = 'v.test/0' as ResourceKey;
+    expect(
+      (
+        await filmOf(
+          first,
+          'start',
+          naming((key) => (key === first ? '1' : '0')),
+        )
+      ).files,
+    ).toHaveLength(2);
+    await expect(
+      filmOf(
+        first,
+        'start',
+        naming((key) => `${Number(key.slice(7)) + 1}`),
+      ),
+    ).rejects.toThrow('more than 256');
+    await expect(read('<html>', 'start')).rejects.toThrow('no HLS playlist');
+  });
+});
