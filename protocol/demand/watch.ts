@@ -67,7 +67,7 @@ const handover = record({
 export type Handover = Value<typeof handover>;
 
 /**
- * Tells the home PoP of an index, or a substitute, about it. The reply is `readAt` of the version that this PoP has, or 0.
+ * Tells the home PoP of a watched index, or a substitute, about that index. The reply is `readAt` of the version that this PoP has, or 0.
  * The caller then sends the newer versions, that of the watched index itself last.
  */
 export const WATCH_PROTOCOL = streamProtocol({

@@ -8,7 +8,7 @@ export const PACKED_HEADERS_MAX = 2_048;
 /** Request headers as lines of `name: value`. No signature covers them, so their user checks each line. */
 export const packedHeaders = text(PACKED_HEADERS_MAX);
 
-/** Asks a PoP for the `Replica.clientHeaders` that are usual for a host. The reply is `undefined` if it knows none. */
+/** Asks a PoP for the request headers that are usual for a host (`Replica.clientHeaders`). The reply is `undefined` if it knows none. */
 export const CLIENT_HEADERS_PROTOCOL = streamProtocol({
   name: 'client-headers',
   id: '/presage/client-headers/1',

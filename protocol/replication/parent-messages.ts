@@ -124,7 +124,7 @@ const timesSchema = rows(
   ORIGIN_TIMES_MAX,
 );
 
-/** Tells a PoP the times that have changed. After a new connection, both tell all of theirs. */
+/** Tells a PoP the caller's times to the origins that have changed. After a new connection, both tell all of theirs. */
 export const ORIGIN_TIME_PROTOCOL = streamProtocol({
   name: 'origin-time',
   id: '/presage/origin-time/3',

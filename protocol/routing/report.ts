@@ -98,6 +98,7 @@ const ROUTING_TOPIC_1 = gossipTopic<RoutingReport>({
   message: messageCodec('routing report', record(fieldsOf(LENGTHS_1))),
 });
 
+/** The load, capacity and health checks of a PoP, from which all derive the routing table. */
 export const ROUTING_TOPIC = gossipTopic<RoutingReport>({
   ...ROUTING_TOPIC_1,
   id: 'routing/2',

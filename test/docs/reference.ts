@@ -16,9 +16,10 @@ import { PROBLEMS } from '../../protocol/core/problems.ts';
 import { commandsPage } from './commands.ts';
 import { frontExamples } from './front-examples.ts';
 import { anchorOf, type Cells, code, page, table } from './markdown.ts';
+import { protocolsPage } from './protocols.ts';
 import { siteKeysPage } from './site-keys.ts';
 
-/** The reference pages in `docs/reference/`, generated from the tables in the code. `npm run docs` writes them. */
+/** The reference pages, generated from the tables in the code. `npm run docs` writes them. */
 
 const CONFIGURATION = `# Configuration
 
@@ -295,6 +296,7 @@ export const referencePages = async (): Promise<Readonly<Record<string, string>>
   'docs/reference/limits.md': limitsPage(),
   'docs/reference/errors.md': errorsPage(),
   'docs/reference/problems.md': problemsPage(),
+  'docs/project/protocols.md': await protocolsPage(),
   ...frontExamples(),
 });
 

@@ -55,7 +55,7 @@ const NO_GOSSIP_TICKS = 3;
 const DAY_MS = 86_400_000;
 
 /** Measures round trips. Request and reply are empty. */
-const PING_PROTOCOL = streamProtocol({
+export const PING_PROTOCOL = streamProtocol({
   name: 'pulse',
   id: '/presage/pulse/1',
   concurrency: 2,
@@ -63,12 +63,12 @@ const PING_PROTOCOL = streamProtocol({
   reply: opaque(0),
 });
 
+const PADDING_BYTES = 512 * 1024;
 /**
- * Lets TCP find the speed of a path before a client waits for it; see `keepWarm`. The reply is padding. Without it, the
+ * Lets TCP find the speed of a path before a client waits for it. See `keepWarm`. The reply is padding. Without it, the
  * first bodies from each distant PoP would take as many round trips as from the origin.
  */
-const PADDING_BYTES = 512 * 1024;
-const WARM_PROTOCOL = streamProtocol({
+export const WARM_PROTOCOL = streamProtocol({
   name: 'warm',
   id: '/presage/warm/1',
   concurrency: 1,

@@ -119,6 +119,7 @@ const CHECKS_PROTOCOL_1 = streamProtocol<ChecksRequest, ChecksReport>({
   },
 });
 
+/** Requests what the spot checks and the rules in shadow mode of a PoP have found. */
 export const CHECKS_PROTOCOL = streamProtocol<ChecksRequest, ChecksReport>({
   ...CHECKS_PROTOCOL_1,
   id: '/presage/checks/2',

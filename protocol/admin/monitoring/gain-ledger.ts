@@ -76,6 +76,7 @@ export type GainReport = v.InferOutput<typeof gainReport>;
 
 const reportCodec = mapCodec('gain reply', gainReport, 1024 * SITE_ROWS_MAX, 4 * FIGURES_MAX * SITE_ROWS_MAX);
 
+/** Requests what replication has gained and cost at a PoP. */
 export const GAIN_PROTOCOL = streamProtocol<GainRequest, GainReport>({
   name: 'gain',
   id: '/presage/gain/1',

@@ -170,6 +170,7 @@ const REPORT_TOPIC_2 = gossipTopic<PopReport>({
   message: mapCodec('report', popReport2, 72 * 1024),
 });
 
+/** The figures and problems of a PoP, for the monitors of all others. */
 export const REPORT_TOPIC = gossipTopic({
   ...REPORT_TOPIC_1,
   id: 'report/3',

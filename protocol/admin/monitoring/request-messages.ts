@@ -41,6 +41,7 @@ export type UrlRow = v.InferOutput<typeof urlRow>;
 const topReport = v.object({ rows: rows(urlRow, TOP_ROWS_MAX), totals: v.object(sums) });
 export type TopReport = v.InferOutput<typeof topReport>;
 
+/** Requests the leading URLs of a PoP, for `presage top`. */
 export const TOP_PROTOCOL = streamProtocol<TopRequest, TopReport>({
   name: 'top',
   id: '/presage/top/1',
@@ -56,7 +57,7 @@ export type Sender = (typeof SENDERS)[number];
 const sendersRequest = v.object({ ...topRequest.entries, of: v.picklist(SENDERS) });
 export type SendersRequest = v.InferOutput<typeof sendersRequest>;
 
-/** Like `TOP_PROTOCOL`. The `url` of a row is the name of a sender. */
+/** Requests the leading senders of requests at a PoP. The reply is that of `TOP_PROTOCOL`, with their names as `url`. */
 export const SENDERS_PROTOCOL = streamProtocol<SendersRequest, TopReport>({
   name: 'senders',
   id: '/presage/senders/1',
@@ -121,7 +122,7 @@ const TAIL_PROTOCOL_1 = streamProtocol<TailRequest, TailReport>({
   },
 });
 
-/** Takes the requests since the previous call with the same id. */
+/** Takes the requests since the previous call with the same id, for `presage tail`. */
 export const TAIL_PROTOCOL = streamProtocol({
   ...TAIL_PROTOCOL_1,
   id: '/presage/tail/2',

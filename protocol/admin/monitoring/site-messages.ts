@@ -63,6 +63,7 @@ const SITES_PROTOCOL_1 = streamProtocol<SitesRequest, SitesReport>({
   reply: { ...replyCodec(TALLIED_1), encode: (report) => encode(asReport1(report)) },
 });
 
+/** Requests what the clients of a PoP have got, by site. */
 export const SITES_PROTOCOL = streamProtocol({
   ...SITES_PROTOCOL_1,
   id: '/presage/sites/2',

@@ -8,7 +8,7 @@ import { popIdOf } from '../membership/pop-key.ts';
 import { GRANT_BYTES } from './grant.ts';
 import { type JoinRequest, REQUEST_BYTES, verifyRequest } from './request.ts';
 
-/** One call and its reply per connection. Callers need no certificate. */
+/** Carries the requests of machines that want to join, and their grants. A connection has one call, and callers need no certificate. */
 export const JOIN_PROTOCOL = '/presage/join/1';
 
 const REQUESTS_MAX = 1024;

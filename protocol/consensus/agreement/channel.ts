@@ -7,7 +7,7 @@ import { CONSENSUS_PROTOCOL, CONSENSUS_TOPIC } from './messages.ts';
 /** Length of the generation's id at the start of each message. */
 const TAG_BYTES = 8;
 
-/** `CONSENSUS_TOPIC` for all generations after the first. */
+/** Proposals and votes of all generations after the first. See `CONSENSUS_TOPIC`. */
 export const GENERATION_TOPIC = gossipTopic({
   name: 'generation',
   id: 'generation/1',
@@ -15,7 +15,7 @@ export const GENERATION_TOPIC = gossipTopic({
   message: opaque(TAG_BYTES + CONSENSUS_TOPIC.message.maxBytes),
 });
 
-/** `CONSENSUS_PROTOCOL` for all generations after the first. */
+/** Carries bodies and decisions of all generations after the first. See `CONSENSUS_PROTOCOL`. */
 export const GENERATION_PROTOCOL = streamProtocol({
   name: 'generationSync',
   id: '/presage/generation-sync/1',

@@ -154,7 +154,7 @@ export const CONSENSUS_TOPIC = gossipTopic({
   message: opaque(GOSSIP_BYTES),
 });
 
-/** Bodies, decisions and requests for them, also decoded in the planner's thread. The reply is empty. */
+/** Carries the bodies of proposals, decisions, and requests for them. The planner's thread decodes them. The reply is empty. */
 export const CONSENSUS_PROTOCOL = streamProtocol({
   name: 'agreeSync',
   id: '/presage/agree-sync/1',

@@ -6,7 +6,7 @@ import { key16, popId, rows, uint } from '../wire/schemas.ts';
 
 const FETCHERS_MAX = 2;
 
-/** PoPs of 0.2 and 0.3 have no parents. They ask the PoP that a hash of the key selects who fetches a file. */
+/** Tells PoPs of 0.2 and 0.3, which have no parents, who fetches a file. They ask the PoP that a hash of the key selects. */
 export const CLAIM_PROTOCOL = streamProtocol({
   name: 'claim',
   id: '/presage/claim/1',

@@ -21,7 +21,7 @@ export type SequenceRequest = Value<typeof sequenceRequest>;
 /** The reply has the names of the files, because asking for them would take another round trip. */
 export type SequenceReply = SequenceStretch<readonly [Key16, ResourceKey]>;
 
-/** Asks how an earlier visit went on. The reply is empty unless the site allows the calling PoP. */
+/** Asks how an earlier visit with the same sequence of requests went on. The reply is empty unless the site allows the calling PoP. */
 export const SEQUENCE_PROTOCOL = streamProtocol({
   name: 'trail',
   id: '/presage/trail/1',

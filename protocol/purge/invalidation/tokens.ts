@@ -143,7 +143,10 @@ const tokensReply = record({
 });
 export type TokensReply = Value<typeof tokensReply>;
 
-/** The reply to a push is its acknowledgment. Messages contain no secret, and of a site only the id from the charter. */
+/**
+ * Pushes and compares the tokens of the purge API. The reply to a push is its acknowledgment. Messages contain no secret, and
+ * of a site only the id from the charter.
+ */
 export const TOKENS_PROTOCOL = streamProtocol({
   name: 'tokens',
   id: '/presage/tokens/1',

@@ -31,6 +31,7 @@ export type ReportedWrite = Value<typeof reportedWrite>;
 /** Returns the key16 by which a whole site is reported. No URL has it, so older releases ignore that report. */
 export const key16OfSite = ({ all }: SiteScopes): Key16 => all.scope as Key16;
 
+/** Reports the writes of clients for which the caller has issued no purge. */
 export const WRITES_PROTOCOL = streamProtocol({
   name: 'writes',
   id: '/presage/writes/1',

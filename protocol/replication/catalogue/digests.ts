@@ -36,7 +36,7 @@ const digestReply = record({
 });
 export type DigestReply = Value<typeof digestReply>;
 
-/** The request is the number of a page. `DIGEST_PAGES` asks for none. */
+/** Requests a page of the digest of all that a PoP stores, by its number. `DIGEST_PAGES` asks for none. */
 export const DIGEST_PROTOCOL = streamProtocol({
   name: 'digest',
   id: '/presage/digest/1',

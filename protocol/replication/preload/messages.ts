@@ -111,7 +111,7 @@ const listedFile: Wire<ListedFile> = record({
 /** A page of a list, as it is sent and stored. */
 export const PAGE = messageCodec('page of a preload', rows(listedFile, PAGE_FILES));
 
-/** Requests a page of the list. The reply is empty if the PoP does not have it. */
+/** Requests a page of the list of a preload's files. The reply is empty if the PoP does not have it. */
 export const PRELOAD_PAGE_PROTOCOL = streamProtocol({
   name: 'release-page',
   id: '/presage/release-page/1',

@@ -1,8 +1,10 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { OWN_PROFILE } from '../../../node/p2p/network/mesh.ts';
 import { anchorOf } from '../../docs/markdown.ts';
 import { referencePages } from '../../docs/reference.ts';
+import { sourceFiles } from '../../docs/sources.ts';
 
 const root = resolve(import.meta.dirname, '../../..');
 const read = (path: string) => readFileSync(join(root, path), 'utf8');
@@ -69,6 +71,35 @@ describe('The manual', () => {
 describe('Reference pages', () => {
   it.each(Object.entries(generated))('%s is up to date; `npm run docs` writes it', (path, text) => {
     expect(read(path)).toBe(text);
+  });
+});
+
+describe('The pages on internals', () => {
+  /** Whether a file has a paragraph of line comments before its first declaration. */
+  function hasOpeningComment(text: string): boolean {
+    const [top = ''] = text.split(/^(?:export|const|let|function|async|class|interface|type) /m, 1);
+    return /(^|\n\n)(\/\/.*\n)+\n/.test(top);
+  }
+
+  it('link every opening comment once, in docs/project/internals.md', () => {
+    const linked = linksOf('docs/project/internals.md').filter((link) => link.endsWith('.ts'));
+    const opened = sourceFiles().flatMap(({ path, text }) => (hasOpeningComment(text) ? path : []));
+    expect(linked.toSorted()).toEqual(opened.toSorted());
+  });
+
+  it('have every actor in the tree of docs/project/diagrams.md', () => {
+    const declared = sourceFiles().flatMap(({ text }) => [
+      ...text.matchAll(/system\.reference<\w+>\('(.+?)'/g),
+    ]);
+    const drawn = [...read('docs/project/diagrams.md').matchAll(/─ ([a-z-]+) +actors\//g)];
+    const namesOf = (matches: RegExpExecArray[]) => matches.map(([, name]) => name).sort();
+    expect(declared).not.toEqual([]);
+    expect(namesOf(drawn)).toEqual(namesOf(declared));
+  });
+
+  it('list every protocol and topic that a PoP offers', () => {
+    const page = generated['docs/project/protocols.md'];
+    expect(OWN_PROFILE.protocols.filter((id) => !page?.includes(`\`${id}\``))).toEqual([]);
   });
 });
 
