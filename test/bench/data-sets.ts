@@ -5,10 +5,8 @@ import { homedir } from 'node:os';
 import { resolve } from 'node:path';
 import { UNAVAILABLE } from './data/catalogue.ts';
 
-const BESIDE_CHECKOUT = resolve(import.meta.dirname, '../../../shared/data');
 export const DATA_FOLDER: string = resolve(
-  process.env.PRESAGE_DATA ??
-    (existsSync(BESIDE_CHECKOUT) ? BESIDE_CHECKOUT : resolve(homedir(), '.cache/presage/data')),
+  process.env.PRESAGE_DATA ?? resolve(homedir(), '.cache/presage/data'),
 );
 
 /** Returns the path of a data set, or undefined if it is missing. */
