@@ -124,7 +124,9 @@ const FIELDS = {
 };
 
 const RULES = { ...SETTING_ENTRIES, rules: v.optional(listOf(rule, RULES_MAX), []) };
-const presetTable = v.strictObject({ ...RULES, ...DEFAULTS });
+/** Settings that a site gets if it has the public origin with this host name, and does not state them itself. */
+const forOrigin = v.exactOptional(v.record(v.string(), v.strictObject(SETTING_ENTRIES)));
+const presetTable = v.strictObject({ ...RULES, ...DEFAULTS, forOrigin });
 /** A site as an operator writes it in TOML. */
 export const siteTable = v.strictObject({
   ...RULES,
@@ -133,7 +135,7 @@ export const siteTable = v.strictObject({
   preset: v.exactOptional(v.string()),
 });
 const presetChoice = () => v.object({ preset: v.exactOptional(v.picklist(presetNames())) });
-const NO_PRESET: { preset?: Preset; defaults: Table } = { defaults: {} };
+const NO_PRESET: Partial<ReadPreset> & Pick<ReadPreset, 'defaults'> = { defaults: {} };
 
 /**
  * Reads a `[[sites]]` table, with the preset that it names. Throws `CHARTER_INVALID` with the site, the rule, the key
@@ -174,10 +176,12 @@ function readAsLive(written: Table, position: number, directory: string): Writte
   // Checking each of far too many rules would take seconds.
   if (Array.isArray(given.rules) && given.rules.length > RULES_MAX)
     throw invalid(where, `it has ${given.rules.length} rules, and may have at most ${RULES_MAX}`);
-  const table = withPages(resolveTtl(given, where), directory, where);
-  readTable(siteTable, table, where);
-  const chosen = table.preset === undefined ? undefined : readTable(presetChoice(), table, where).preset;
-  const { preset, defaults } = chosen === undefined ? NO_PRESET : readPreset(chosen, presetText(chosen));
+  const stated = withPages(resolveTtl(given, where), directory, where);
+  readTable(siteTable, stated, where);
+  const chosen = stated.preset === undefined ? undefined : readTable(presetChoice(), stated, where).preset;
+  const { preset, defaults, forOrigin } =
+    chosen === undefined ? NO_PRESET : readPreset(chosen, presetText(chosen));
+  const table = withFileHosts(stated, forOrigin);
   const normalise = { ...(defaults.normalise as Table), ...(table.normalise as Table) };
   const {
     originHost,
@@ -213,6 +217,21 @@ function readAsLive(written: Table, position: number, directory: string): Writte
   return site;
 }
 
+/**
+ * Adds what the preset knows about a public origin. Only such a site thus uses `fileHosts`, which earlier releases cannot read,
+ * and not with an empty list.
+ */
+function withFileHosts(table: Table, forOrigin: ReadPreset['forOrigin'] = {}): Table {
+  const names = [table.origin].flat().map((url) => URL.parse(String(url))?.hostname);
+  const [, known] = Object.entries(forOrigin).find(([name]) => names.includes(name)) ?? [];
+  const { fileHosts = [], ...rest }: Table = { ...known, ...table };
+  if ((fileHosts as unknown[]).length === 0) return rest;
+  // With a certificate of its own, the site is known to have HTTPS under its name.
+  const [host = '*'] = table.hosts as string[];
+  const isKnown = table.preset === 'cargo' && table.certificate !== undefined && host !== '*';
+  return { ...(isKnown && { publicUrl: `https://${host}` }), ...rest, fileHosts };
+}
+
 /** TOML cannot add a table to `rules = [ … ]`, so `moreRules` continues that list. */
 function withMoreRules(table: Table): Table {
   const { rules = [], moreRules, ...rest } = table;
@@ -221,8 +240,15 @@ function withMoreRules(table: Table): Table {
     : table;
 }
 
-/** Reads the file of a preset. `defaults` are its keys that rules cannot have. Throws `CHARTER_INVALID`. */
-export function readPreset(name: string, text: string): { preset: Preset; defaults: Table } {
+interface ReadPreset {
+  readonly preset: Preset;
+  /** Its keys that rules cannot have. */
+  readonly defaults: Table;
+  readonly forOrigin: Readonly<Record<string, Table>> | undefined;
+}
+
+/** Reads the file of a preset. Throws `CHARTER_INVALID`. */
+export function readPreset(name: string, text: string): ReadPreset {
   const table = parse(text);
   const where = `preset ${name}`;
   readTable(presetTable, table, where);
@@ -230,7 +256,11 @@ export function readPreset(name: string, text: string): { preset: Preset; defaul
     ...own,
     name: own.name === SITE_RULE ? name : `${name}/${own.name}`,
   }));
-  return { preset: { name, rules }, defaults: picked(table, Object.keys(DEFAULTS)) };
+  return {
+    preset: { name, rules },
+    defaults: picked(table, Object.keys(DEFAULTS)),
+    forOrigin: table.forOrigin as ReadPreset['forOrigin'],
+  };
 }
 
 /** Returns the checked rules of a table with their names, and then one rule with its `settings`, if it has any. */

@@ -13,6 +13,7 @@ import { hasAddress } from '../cluster/charter/variables.ts';
 import { BoundedMap } from '../core/bounded-map.ts';
 import { hash32 } from '../core/math/rendezvous.ts';
 import { holdsForResponse, type Test, testsOf } from './conditions.ts';
+import { hostedFileAt } from './file-hosts.ts';
 import {
   capturesOf,
   comparablePath,
@@ -236,7 +237,10 @@ function apply(site: RuledSite, host: string, path: string): EffectiveRules {
     effectiveRules = combine(members.map(([, rule]) => rule));
     combinations.set(positions, effectiveRules);
   }
-  return effectiveRules.settings.rewrite === undefined ? effectiveRules : withRewrite(effectiveRules, path);
+  const { settings } = effectiveRules;
+  return settings.rewrite === undefined || hostedFileAt(settings, path)
+    ? effectiveRules
+    : withRewrite(effectiveRules, path);
 }
 
 /**

@@ -66,7 +66,8 @@ function* checked(key: string, entries: readonly string[] = [], check: SpellingC
 }
 
 function* ofSite(site: CheckedSite): Iterable<string> {
-  for (const text of [...ofFields(site), ...ofOverflow(site)]) yield `site ${site.id}: ${text}`;
+  for (const text of [...ofFields(site), ...ofOverflow(site), ...ofFileHosts(site)])
+    yield `site ${site.id}: ${text}`;
   const hosts = new Set(site.hosts);
   const shadowsOf = shadowsIn(site.rules ?? []);
   for (const [position, rule] of (site.rules ?? []).entries()) {
@@ -112,6 +113,23 @@ function* ofOverflow(site: CheckedSite): Iterable<string> {
   const lists = rulesOf(site).flatMap(({ cors }) => (cors ? [(cors as { origins: string[] }).origins] : []));
   if (lists.length > 0 && !lists.flat().includes('*'))
     yield 'overflow redirects players in browsers only if `cors.origins` has "*".';
+}
+
+function* ofFileHosts(site: CheckedSite): Iterable<string> {
+  const rules = site.rules ?? [];
+  const [hasHosts, publicUrl] = [
+    rules.some((rule) => rule.fileHosts),
+    rules.find((rule) => rule.publicUrl)?.publicUrl,
+  ];
+  const [host = '*'] = site.hosts;
+  if (hasHosts && !publicUrl && site.preset?.name === 'cargo')
+    yield `no crate is cached, because cargo needs a whole URL for them. Add the one that your clients use, such as publicUrl = "https://${host.replace('*', 'crates.example.net')}".`;
+  if (hasHosts && rules.some((rule) => rule.authorize))
+    yield 'fileHosts has no effect where `authorize` applies, because the origin cannot allow or refuse those files.';
+  if (publicUrl && !hasHosts) yield 'publicUrl has no effect without `fileHosts`.';
+  const name = URL.parse(String(publicUrl))?.hostname;
+  if (name && !site.hosts.includes(name) && !site.hosts.includes('*'))
+    yield `publicUrl ${quoted(String(publicUrl))} has none of the names in \`hosts\`, so it does not lead to this site.`;
 }
 
 const checkSiteHost: SpellingCheck = (host) => {

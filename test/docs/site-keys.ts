@@ -112,6 +112,10 @@ const SETTING: Meanings<typeof SETTINGS> = {
     'Maximum time until an origin starts its response; by default `http.originTimeout` or `http.passTimeout`. Connecting has [its own limit](origin-traffic.md#connections-to-the-origin).',
   originAuth: '[Credentials](../guides/origins.md#origins-with-credentials) for the origin',
   follow: 'Hosts to which Presage [follows redirects](../guides/origins.md#redirects)',
+  fileHosts:
+    'Hosts to which a Python or cargo index links, and whose [files the site serves itself](../guides/presets.md#pypiorg-and-cratesio), such as `["files.example.net"]`. A rule with `path` cannot set it.',
+  publicUrl:
+    'The URL of the site for the `config.json` of cargo under `fileHosts`, such as `"https://crates.example.net"`',
   authorize:
     '`"origin"` lets the origin [allow or refuse each client](../guides/origins.md#forward-auth), also for hits (forward auth)',
 };

@@ -24,6 +24,7 @@ export const RELEASE_ONLY = [
   ...inSystem([
     // Their programs need `.ci/install --long`.
     'completion',
+    'real/file-hosts',
     'real/zchunk',
     // CI has no time for these.
     'churn',

@@ -4,6 +4,7 @@ import { routed } from './attempt.ts';
 import { ServerConnections } from './connections.ts';
 import { withCredentials } from './credentials.ts';
 import { Failover } from './failover.ts';
+import { withFileHosts } from './file-hosts.ts';
 import { OriginHealth } from './health.ts';
 import { withClientLocations } from './locations.ts';
 import { ORIGIN_DEFAULTS, type OriginOptions } from './options.ts';
@@ -32,11 +33,12 @@ export function createOrigin(given: Partial<OriginOptions>, deps: OriginDeps): O
   const connections = new ServerConnections(options, deps);
   const signed = withCredentials(secrets, clock, traced(tracer, connections.fetch));
   const followed = withClientLocations(new Redirects(clock, withoutRefusedPurpose(clock, signed)).fetch);
-  const fetch = resuming(
+  const resumed = resuming(
     clock,
     options.responseTimeoutMs,
     new Failover(health, deps, followed, options.responseTimeoutMs).fetch,
   );
+  const fetch = withFileHosts(resumed);
   return {
     fetch: async (request) => fetch(routed(request)),
     conditionOf: (origins) => health.conditionOf(origins),

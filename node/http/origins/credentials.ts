@@ -1,7 +1,7 @@
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { firstOf } from '../semantics/fields.ts';
-import { type Attempt, isRepeatable, type Send, withField } from './attempt.ts';
+import { type Attempt, isRepeatable, type Routed, type Send, withField } from './attempt.ts';
 import { discard } from './bodies.ts';
 import type { OriginResponse } from './origin.ts';
 import { isPing, Registries } from './registries.ts';
@@ -57,13 +57,13 @@ const isPreflight = ({ method, headers, body, upgrade }: Attempt): boolean =>
   !upgrade &&
   firstOf(headers, 'access-control-request-method') !== undefined;
 
-const anonymous = (attempt: Attempt): Attempt => ({
+const anonymous = <R extends Routed>(attempt: R): R => ({
   ...attempt,
   headers: attempt.headers.filter(([name]) => name !== 'authorization'),
 });
 
-/** Any client could otherwise write with the rights of the secret. */
-function readOnly(attempt: Attempt): Attempt {
+/** Throws `HTTP_FORBIDDEN` for a write, which any client could otherwise send with the rights of this PoP. */
+export function readOnly<R extends Routed>(attempt: R): R {
   if (isRepeatable(attempt) && !attempt.upgrade) return anonymous(attempt);
   throw new PresageError('HTTP_FORBIDDEN', 'this site allows only GET and HEAD, without a body', {
     status: 405,

@@ -10,7 +10,7 @@ import { type Fields, firstOf } from '../semantics/fields.ts';
 import { LOOP_FIELD } from '../semantics/loops.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { SURROGATE_KEY_FIELDS } from '../semantics/surrogate-keys.ts';
-import { type Attempt, isRepeatable, type Send } from './attempt.ts';
+import { type Attempt, isRepeatable, type Routed, type Send } from './attempt.ts';
 import { discard } from './bodies.ts';
 import type { OriginResponse } from './origin.ts';
 
@@ -22,7 +22,7 @@ const REMEMBERED_MAX = 1_024;
 /** The only request headers that another host gets, besides `NARROWING`. Any other may be a credential. */
 const ANONYMOUS = new Set(['accept', 'accept-encoding', 'user-agent', 'sec-purpose', 'via', LOOP_FIELD]);
 /** Response headers with which another host could affect the whole site. */
-const OF_HOST = new Set([
+export const OF_HOST: ReadonlySet<string> = new Set([
   'alt-svc',
   'clear-site-data',
   'set-cookie',
@@ -142,7 +142,8 @@ function mayFollow(attempt: Attempt, next: URL, from = next): boolean {
 const isOrigin = ({ server, basePath }: Attempt, url: URL): boolean =>
   url.origin === server.url && url.pathname.startsWith(`${basePath}/`);
 
-const anonymous = ({ headers, settings }: Attempt): Fields =>
+/** Returns the request headers that another host than the origin may get. */
+export const anonymous = ({ headers, settings }: Routed): Fields =>
   headers.filter(
     ([name]) => NARROWING.has(name) || (ANONYMOUS.has(name) && settings.requestHeaders?.[name] === undefined),
   );

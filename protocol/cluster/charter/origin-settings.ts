@@ -78,3 +78,30 @@ export const followedHost = matching(
   /^!?(?:[a-z0-9._*-]{1,253}|\[[\da-f:]{2,45}\])(?::\d{1,5})?$/,
   'a host name in lower case, such as "*.example.net"',
 );
+
+/** A server without a path. The result is its URL in normal form. A name alone means HTTPS, if `mayOmitScheme`. */
+const server = (expected: string, mayOmitScheme: boolean) =>
+  v.pipe(
+    v.string(expected),
+    v.transform((text) => (mayOmitScheme && !text.includes('://') ? `https://${text}` : text)),
+    v.check(
+      (text) =>
+        /^https?:\/\/(?:\w[\w.-]{0,252}|\[[\da-f:]{2,45}\])(?::\d{1,5})?\/?$/i.test(text) &&
+        URL.canParse(text),
+      expected,
+    ),
+    v.transform((text) => new URL(text).origin),
+  );
+
+export const fileHosts = v.pipe(
+  v.array(
+    server(
+      'expected a host name or a URL without a path, such as "files.example.net" or "http://10.0.0.6:8080"',
+      true,
+    ),
+    'expected a list, such as ["files.example.net"]',
+  ),
+  v.maxLength(ORIGINS_MAX, `expected at most ${ORIGINS_MAX} hosts`),
+);
+
+export const publicUrl = server('expected a URL without a path, such as "https://crates.example.net"', false);

@@ -2,7 +2,15 @@ import * as v from 'valibot';
 import { parseDuration } from '../../core/durations.ts';
 import { HOP_BY_HOP } from '../../core/wire/http-metadata.ts';
 import { concurrency, rate, speed, volume } from './limits.ts';
-import { followedHost, originAuth, originHost, origins, originTls } from './origin-settings.ts';
+import {
+  fileHosts,
+  followedHost,
+  originAuth,
+  originHost,
+  origins,
+  originTls,
+  publicUrl,
+} from './origin-settings.ts';
 
 /** A setting of rules. Its name is the key in the TOML file. */
 export interface Setting<T = unknown> {
@@ -244,6 +252,8 @@ export const SETTINGS = {
   speed: setting(speed, { isPerRequest: true }),
   volume: setting(volume, { isPerRequest: true }),
   concurrency: setting(concurrency, { isPerRequest: true }),
+  fileHosts: setting<readonly string[]>(fileHosts, { configHash: sorted }),
+  publicUrl: setting(publicUrl, { configHash: (url) => url }),
 };
 
 export type SettingName = keyof typeof SETTINGS;

@@ -117,6 +117,11 @@ export function conflictOf(
       `a rule with the condition \`${late}\` may set only ${allowed}; move the setting to a rule of its own`,
     ];
   }
+  if (rule.fileHosts && rule.path)
+    return [
+      'fileHosts',
+      'it must hold for an index and for its files, so write it on the site, or in a rule without `path`',
+    ];
   if (rule.ignoreCase && !rule.path)
     return [undefined, '`ignoreCase` applies only to `path`, which the rule lacks'];
   if (rule.body !== undefined && (!rule.respond || rule.respond === 204 || rule.respond === 205))

@@ -19,6 +19,7 @@ import {
   effectiveRulesOf,
   type SettingSource,
 } from '../../../../protocol/sites/effective-rules.ts';
+import { hostedFileAt } from '../../../../protocol/sites/file-hosts.ts';
 import { canonicalTarget } from '../../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../../protocol/sites/keying.ts';
 import { inlineToml } from '../../../cluster/toml-issues.ts';
@@ -104,6 +105,8 @@ export function explainRules(
   }
   if (effectiveRules.rewritten !== undefined && facts.rewrite)
     facts['path at the origin'] = effectiveRules.rewritten;
+  const file = facts.fileHosts === undefined ? undefined : hostedFileAt(effectiveRules.settings, path);
+  if (file) facts['fetched from'] = `${file.server}${file.target}, without credentials`;
   const refusing = LIMIT_NAMES.filter((name) => name !== 'speed' && limiters[name]).join(' or ');
   const above =
     (limiters.speed ? '; slowed to its speed' : '') +

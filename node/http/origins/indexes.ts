@@ -1,0 +1,147 @@
+import { hash } from 'node:crypto';
+import { coded } from '../../../protocol/core/errors.ts';
+import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
+import { ownPathOf } from '../../../protocol/sites/file-hosts.ts';
+import { peek } from '../../platform/peek.ts';
+import { jsonEditor, type LinkEditor, pageEditor } from '../formats/index-links.ts';
+import { bounded } from '../formats/indexes.ts';
+import { isProjectPage } from '../formats/repositories.ts';
+import { decompressed } from '../formats/text.ts';
+import { bodiless } from '../messages/messages.ts';
+import { ArrivingBody, WholeBody } from '../messages/origin-body.ts';
+import { codingOf, type Fields, firstOf, linesOf, membersOf, withoutFields } from '../semantics/fields.ts';
+import { NARROWING } from '../semantics/request-fields.ts';
+import { isRepeatable, type Routed, type Send } from './attempt.ts';
+import type { OriginResponse } from './origin.ts';
+
+// An index with changed links is another representation than the origin's; see `file-hosts.ts`.
+//
+// - It is always requested whole and in the same coding, and returned without one, so that all PoPs get the same bytes.
+// - Its weak ETag wraps the origin's validator together with a digest of the settings. Revalidation thus still costs only a
+//   304, but nothing confirms a copy with other links, such as the `config.json` that cargo has kept.
+
+/** Size up to which an index is read before it is passed on, so that it has a length, bytes. */
+const WHOLE_BYTES_MAX = 256 * 1024;
+/** Response headers that describe the bytes of the origin. */
+const OF_BYTES =
+  /^(?:content-(?:length|encoding|md5)|accept-ranges|etag|last-modified|(?:.*-)?digest|x-(?:amz-)?checksum-.*)$/;
+/** The validators of the origin, in order of preference, and the conditions that name them. */
+const VALIDATORS = [
+  ['etag', 'if-none-match'],
+  ['last-modified', 'if-modified-since'],
+] as const;
+
+/** Returns the editor for a body of this media type, if it has links. */
+type Editing = (type: string) => LinkEditor | undefined;
+
+/** Sends a request. If it is for an index, the links to `servers` in its response lead to this site. */
+export function withOwnLinks(
+  send: Send<Routed>,
+  request: Routed,
+  servers: readonly string[],
+): Promise<OriginResponse> {
+  const editing = isRepeatable(request) && !request.upgrade && editingOf(request, servers);
+  return editing ? fetchIndex(send, request, servers, editing) : send(request);
+}
+
+function editingOf(
+  { path: target, origins, settings: { publicUrl } }: Routed,
+  servers: readonly string[],
+): Editing | undefined {
+  const path = withoutQuery(target);
+  const relink = (link: string) => ownPathOf(servers, link);
+  if (origins.some((origin) => isProjectPage(origin.replace(/\/$/, '') + path)))
+    return (type) => {
+      if (/^[^;]*json/i.test(type)) return jsonEditor('files.url', relink);
+      return /^[^;]*html/i.test(type) ? pageEditor(relink) : undefined;
+    };
+  // cargo accepts no relative URL.
+  if (!publicUrl || !path.endsWith('/config.json')) return undefined;
+  return () => jsonEditor('dl', (link) => relink(link)?.replace(/^/, publicUrl));
+}
+
+async function fetchIndex(
+  send: Send<Routed>,
+  request: Routed,
+  servers: readonly string[],
+  editing: Editing,
+): Promise<OriginResponse> {
+  const mark = hash('sha256', JSON.stringify([servers.toSorted(), request.settings.publicUrl])).slice(0, 8);
+  const known = membersOf(linesOf(request.headers, 'if-none-match')).find(
+    (tag) => conditionOf(tag, mark).length > 0,
+  );
+  const response = await send({
+    ...request,
+    headers: [
+      ...withoutFields(request.headers, 'accept-encoding', ...NARROWING),
+      ['accept-encoding', 'gzip'],
+      ...conditionOf(known ?? '', mark),
+    ],
+  });
+  const { status, framed } = response;
+  // Repeat the tag of the request, because nginx weakens an ETag in a compressed 200, but not in a 304.
+  const tag = status === 304 ? known : tagOf(response.headers, mark);
+  const headers: Fields = [...ownFields(response.headers), ...(tag ? [['etag', tag] as const] : [])];
+  if (request.method === 'HEAD' || bodiless(status)) return { ...response, headers, length: undefined };
+  const editor = status === 200 ? editing(firstOf(headers, 'content-type') ?? '') : undefined;
+  const { head, whole } = await peek(edited(response, editor), ({ length }) => length > WHOLE_BYTES_MAX);
+  if (head.length > WHOLE_BYTES_MAX || !framed) {
+    const body = new ArrivingBody(whole as AsyncIterable<Buffer>, () => response.body.destroy());
+    return { ...response, headers, body, length: undefined };
+  }
+  const { length } = head;
+  return {
+    ...response,
+    headers: [...headers, ['content-length', String(length)]],
+    body: new WholeBody(head),
+    length,
+  };
+}
+
+/** Yields the decoded body with its new links. Throws `ORIGIN_*` or `CANCELLED`. */
+async function* edited(
+  { body, headers, length }: OriginResponse,
+  editor: LinkEditor | undefined,
+): AsyncGenerator<Buffer> {
+  try {
+    for await (const piece of bounded(decompressed(body, length === 0 ? 'identity' : codingOf(headers)))) {
+      const text = Buffer.from(piece.buffer, piece.byteOffset, piece.length).toString('latin1');
+      const written = editor ? editor.write(text) : text;
+      if (written) yield Buffer.from(written, 'latin1');
+    }
+    const rest = editor?.end();
+    if (rest) yield Buffer.from(rest, 'latin1');
+  } catch (failure) {
+    const error = coded(failure, 'ORIGIN_PROTOCOL');
+    throw error.code === 'INPUT_MALFORMED'
+      ? coded(new Error(`the index cannot be read: ${error.message}`), 'ORIGIN_PROTOCOL')
+      : error;
+  } finally {
+    body.destroy();
+  }
+}
+
+function ownFields(headers: Fields): Fields {
+  const varying = membersOf(linesOf(headers, 'vary')).filter(
+    (name) => name.toLowerCase() !== 'accept-encoding',
+  );
+  return [
+    ...headers.filter(([name]) => name !== 'vary' && !OF_BYTES.test(name)),
+    ...(varying.length > 0 ? [['vary', varying.join(', ')] as const] : []),
+  ];
+}
+
+function tagOf(headers: Fields, mark: string): string | undefined {
+  const values = VALIDATORS.map(([name]) => firstOf(headers, name));
+  const kind = values.findIndex(Boolean);
+  return kind < 0
+    ? undefined
+    : `W/"${mark}-${kind}${Buffer.from(values[kind]!, 'latin1').toString('base64url')}"`;
+}
+
+/** Reverses `tagOf`. Returns no field for a tag of other settings, or one that a client has made up. */
+function conditionOf(tag: string, mark: string): Fields {
+  const [, stated, kind, encoded = ''] = /^(?:W\/)?"(\w+)-(\d)([\w-]+)"$/.exec(tag) ?? [];
+  const [name, value] = [VALIDATORS[Number(kind)]?.[1], Buffer.from(encoded, 'base64url').toString('latin1')];
+  return stated === mark && name && /^[\x20-\x7e]+$/.test(value) ? [[name, value]] : [];
+}
