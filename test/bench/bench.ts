@@ -37,6 +37,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   foresight: () => import('./foresight.ts'),
   http: () => import('./http/http.ts'),
   invalidate: () => import('./invalidate/invalidate.ts'),
+  limits: () => import('./limits.ts'),
   'many-sites': () => import('./many-sites/many-sites.ts'),
   mechanisms: () => import('./mechanisms/mechanisms.ts'),
   premiere: () => import('./premiere/premiere.ts'),

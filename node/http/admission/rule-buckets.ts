@@ -67,6 +67,12 @@ export class RuleBuckets {
     return this.#charge(this.#slotOf(name), this.#now(), costMs, maxMs);
   }
 
+  /** Adds a cost as if `agoMs` earlier, so that it can use time that nothing else has used since. Returns the debt now. */
+  chargeLate(name: string, costMs: number, agoMs: number): number {
+    const then = this.#now() - BigInt(Math.floor(1e6 * agoMs));
+    return this.#charge(this.#slotOf(name), then, costMs, Number.POSITIVE_INFINITY) - agoMs;
+  }
+
   /**
    * Adds a cost to a bucket whose debt falls by `periodMs` at the end of each period. The first one begins with the first
    * cost. Returns the time until the debt is below `periodMs`, or 0.

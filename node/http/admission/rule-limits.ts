@@ -17,8 +17,10 @@ import { RuleBuckets } from './rule-buckets.ts';
 
 /** Time that one part of a slowed body takes at its speed, ms, and its least size, bytes. */
 const PART = { ms: 100, leastBytes: 256 };
-/** A part is sent this much before it is paid, so that late timers leave no gaps, ms. */
+/** A part is sent this much before it is paid, so that the small hits of an idle client need no timer, ms. */
 const EARLY_MS = 50;
+/** Lost time that a running response may make up, ms. Without that, a busy PoP or a slow disk would lower the speed. */
+const LATE_MS = 1_000;
 /** Wait from which parts get smaller, ms. Thousands of responses may share a speed, and none may fall silent. */
 const QUEUE_MS = 1_000;
 /**
@@ -70,6 +72,7 @@ export class LimitTicket {
   readonly #volume: Account<'volume'> | undefined;
   readonly #concurrency: Account<'concurrency'> | undefined;
   #isCounted = false;
+  #firstPartAt: number | undefined;
   #leave: (() => void) | undefined;
   /** Whether the request is within its limits, and its response has not ended. */
   isTaken = false;
@@ -172,10 +175,17 @@ export class LimitTicket {
     return Math.max(PART.leastBytes, Math.floor(bytes));
   }
 
-  /** Books time for a part, or returns it if `bytes` is negative. Returns how long the part must wait, ms. */
-  book(bytes: number): number {
+  /** Books time for a part, or returns it if `bytes` is negative. Returns how long the part must wait. Times are monotonic ms. */
+  book(bytes: number, now: number): number {
     const speed = this.#speed;
-    return speed ? Math.max(0, this.#buckets.charge(speed.name, bytes * speed.costMs) - leadMsOf(speed)) : 0;
+    if (!speed) return 0;
+    this.#firstPartAt ??= now;
+    const debtMs = this.#buckets.chargeLate(
+      speed.name,
+      bytes * speed.costMs,
+      Math.min(LATE_MS, now - this.#firstPartAt),
+    );
+    return Math.max(0, debtMs - leadMsOf(speed));
   }
 
   /** Counts bytes against the volume, or takes them back if `bytes` is negative. */

@@ -200,12 +200,12 @@ export class Delivery {
       const most = Math.min(isPaced ? uplink.partBytes : piece.length, limits?.partBytes ?? piece.length);
       const part = at === 0 && most >= piece.length ? piece : piece.subarray(at, at + most);
       at += part.length;
-      const slowMs = limits?.book(part.length) ?? 0;
+      const slowMs = limits?.book(part.length, clock.monotonic()) ?? 0;
       if (slowMs > 0) await paused(clock, response, slowMs);
       // Book the link only now, or it would stay idle for a part that is not due yet.
       const waitMs = isPaced && !response.destroyed ? uplink.book(part.length, clock.monotonic()) : 0;
       if (waitMs > 0) await paused(clock, response, waitMs);
-      if (response.destroyed) return void limits?.book(-part.length);
+      if (response.destroyed) return void limits?.book(-part.length, clock.monotonic());
       // Count before the write, or the client's next request could overtake the count in another thread.
       limits?.sent(part.length);
       if (part instanceof Extent) {

@@ -38,7 +38,7 @@ function limited(rule: Omit<Rule, 'name'>) {
 const waitOf = (ticket: LimitTicket): number => Math.round(ticket.take()?.waitMs ?? 0);
 
 /** Sends a body with each ticket at the same time. Returns how long all take, and the longest wait of one, ms. */
-function download(time: { ms: number }, tickets: readonly LimitTicket[], bytes: number) {
+function download(time: { ms: number }, tickets: readonly LimitTicket[], bytes: number, lateMs = 0) {
   const start = time.ms;
   const waiting = tickets.map((ticket) => ({ ticket, left: bytes, at: start }));
   let silenceMs = 0;
@@ -47,9 +47,9 @@ function download(time: { ms: number }, tickets: readonly LimitTicket[], bytes: 
     time.ms = Math.max(time.ms, next.at);
     if (next.left === 0) continue;
     const part = Math.min(next.left, next.ticket.partBytes);
-    const waitMs = next.ticket.book(part);
+    const waitMs = next.ticket.book(part, time.ms);
     silenceMs = Math.max(silenceMs, waitMs);
-    waiting.push({ ...next, left: next.left - part, at: time.ms + waitMs });
+    waiting.push({ ...next, left: next.left - part, at: time.ms + waitMs + (waitMs > 0 ? lateMs : 0) });
   }
   return { ms: time.ms - start, silenceMs };
 }
@@ -101,6 +101,11 @@ describe('The speed of a rule', () => {
     const { time, one, other } = limited({ speed: { limit: '1MiB/s', ...(after && { after }) } });
     const tickets = Array.from({ length: ranges }, (_, at) => (at % 2 ? one : other)());
     expect(download(time, tickets, (16 * MIB) / ranges).ms / 1_000).toBeCloseTo(seconds, 0);
+  });
+
+  it('makes up for late timers', () => {
+    const { time, one } = limited({ speed: '1MiB/s' });
+    expect(download(time, [one()], 16 * MIB, 300).ms / 1_000).toBeCloseTo(16, 0);
   });
 
   it('lets no response fall silent if thousands share it', () => {
