@@ -146,6 +146,7 @@ export interface Pop extends PopBase {
 
 export type PopConfig = Pick<
   Config,
+  | 'accessLog'
   | 'address'
   | 'dataDir'
   | 'storage'

@@ -5,7 +5,6 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { readSite } from '../../../../node/cluster/site-toml.ts';
 import { createOrigin } from '../../../../node/http/origins/client.ts';
 import type { OriginRequest } from '../../../../node/http/origins/origin.ts';
-import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import { realClock } from '../../../support/edge-under-test.ts';
 import { CountingMetrics, silentLog } from '../../../support/step-clock.ts';
 import { Stage } from '../../../system/real/stage.ts';
@@ -34,7 +33,7 @@ describe('An origin with `fileHosts`', () => {
         fileHosts: [host],
         ...keys,
       };
-      const site = readSite(table) as Site;
+      const site = { ...readSite(table), secret: new Uint8Array(32), accessKeys: [] };
       const response = await client.fetch({
         site,
         method: 'GET',
