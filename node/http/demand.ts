@@ -3,7 +3,7 @@ import type { Geography } from '../../protocol/cluster/charter/geography.ts';
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import { codeOf, type ErrorCode } from '../../protocol/core/errors.ts';
 import { type Key16, key16Of, type RegionId } from '../../protocol/core/ids.ts';
-import { fileKeyOf } from '../../protocol/core/slices.ts';
+import { depthOf, sliceOf } from '../../protocol/core/slices.ts';
 import { groupOfKey, kindOfPath } from '../../protocol/demand/summary.ts';
 import type { Observation } from '../../protocol/demand/window.ts';
 import { canonicalHost, canonicalTarget, hostName } from '../../protocol/sites/key.ts';
@@ -23,6 +23,7 @@ export interface DemandParts {
 /** Converts a request that the edge served into an observation of demand, and records its key in `names` if peers may know it. */
 export function demandOfEdge(seen: Demand, names: Names, isCold = false): Observation {
   if (seen.shareable) names.learn(seen.key16, { key: seen.key, site: seen.site.id });
+  const slice = sliceOf(seen.key);
   return {
     key16: seen.key16,
     site: seen.site.id,
@@ -35,7 +36,8 @@ export function demandOfEdge(seen: Demand, names: Names, isCold = false): Observ
     askedOrigin: seen.askedOrigin ?? false,
     isCold,
     query: seen.query,
-    kind: kindOfPath(fileKeyOf(seen.key)),
+    kind: kindOfPath(slice?.file.key ?? seen.key),
+    depth: depthOf(slice?.index),
     group: groupOfKey(seen.key),
     count: seen.count ?? 1,
   };

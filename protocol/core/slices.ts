@@ -27,6 +27,21 @@ export const isSliced = (
   downloadBytesMax: number,
 ): boolean => size > WHOLE_BYTES_MAX && (isMedia || size > downloadBytesMax);
 
+/** The *start* of audio or video is what a player buffers before it plays: the first slices, and their size in bytes. */
+export const START_SLICES = 2;
+export const START_BYTES = START_SLICES * SLICE_BYTES;
+
+/** Greatest depth. It begins at 8 GiB. */
+export const DEPTH_MAX = 15;
+/**
+ * Returns the *depth* of a slice, which says roughly how far into its file a client has read: 1 and 2 for the first two
+ * slices, and one more each time that the offset doubles. Anything but a slice has the depth 0.
+ */
+export const depthOf = (index: number | undefined): number =>
+  index === undefined ? 0 : Math.min(DEPTH_MAX, 33 - Math.clz32(index));
+/** Whether a depth lies after the start. */
+export const isRestDepth = (depth: number): boolean => depth >= depthOf(START_SLICES);
+
 /** Whether a size in the demand or the catalogue stands for a sliced file. Other files rarely have that of a head. */
 export const isSizeOfHead = (bytes: number | undefined): boolean => bytes === STORED_HEAD_BYTES;
 /** Whether the size is that of a head, or of a slice other than the last. */

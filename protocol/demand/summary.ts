@@ -5,6 +5,7 @@ import type { Key16, PopId, RegionId, SiteId } from '../core/ids.ts';
 import { getOrCreate } from '../core/maps.ts';
 import { countBits } from '../core/math/integers.ts';
 import { gossipTopic } from '../core/ports/gossip.ts';
+import { DEPTH_MAX } from '../core/slices.ts';
 import { messageCodec } from '../core/wire/codec.ts';
 import { record } from '../core/wire/fields.ts';
 import { within } from '../core/wire/limits.ts';
@@ -62,6 +63,8 @@ export interface SummaryResource {
   readonly size: number;
   /** Class of content, an index in `KINDS`. */
   readonly kind: number;
+  /** Set for a slice; see `depthOf`. */
+  readonly depth?: number;
   /** 16-bit hash of the path's directory, which shows neighbors without revealing names; 0 for none. */
   readonly group: number;
   readonly clients: ClientBits;
@@ -172,6 +175,9 @@ const RATE_SUMS_MAX = 32;
 const REGIONS_MAX = 1024;
 const SITES_MAX = 1024;
 
+/** `kind` and `depth` share a byte. To an older PoP, a slice is thus of an unknown kind. */
+const KINDS_MAX = 256 / (DEPTH_MAX + 1);
+
 /** `[key16, site, size, kind, group, low, high, [region, count, KiB, …]]`, indices into the lists of the message. */
 const resource = v.strictTuple([
   key16,
@@ -235,7 +241,7 @@ function pack(summary: Summary): Value<typeof summaryRow> {
       r.key16,
       indexOf(siteAt, r.site),
       r.size,
-      r.kind,
+      r.kind + KINDS_MAX * (r.depth ?? 0),
       r.group,
       ...r.clients,
       r.regions.flatMap(({ region, count, bytes }) => [
@@ -277,7 +283,7 @@ function unpack(row: Value<typeof summaryRow>): Summary {
   const { regions, sites, resources: list, coRequested: flat, ...summary } = row;
   const malformed = (what: string) => new PresageError('WIRE_SCHEMA', `summary: ${what}`);
   const seen = new Set<string>();
-  const resources = list.map(([key, siteAt, size, kind, group, low, high, cells]): SummaryResource => {
+  const resources = list.map(([key, siteAt, size, byte, group, low, high, cells]): SummaryResource => {
     const site = sites[siteAt];
     if (site === undefined || cells.length % 3 !== 0 || seen.has(key)) throw malformed('resource row');
     seen.add(key);
@@ -286,7 +292,17 @@ function unpack(row: Value<typeof summaryRow>): Summary {
       if (region === undefined || count > UINT32 || kib > UINT32) throw malformed('region of a resource');
       return { region, count, bytes: kib * 1024 };
     });
-    return { key16: key, site: site as SiteId, size, kind, group, clients: [low, high], regions: demand };
+    const [kind, depth] = [byte % KINDS_MAX, Math.floor(byte / KINDS_MAX)];
+    return {
+      key16: key,
+      site: site as SiteId,
+      size,
+      kind,
+      ...(depth > 0 && { depth }),
+      group,
+      clients: [low, high],
+      regions: demand,
+    };
   });
   if (flat.length % 3 !== 0) throw malformed('companions');
   const coRequested = triplesOf(flat);

@@ -39,6 +39,8 @@ export interface Observation {
   readonly query?: boolean;
   /** Index in `KINDS`; 0 if unknown. */
   readonly kind?: number;
+  /** See `depthOf`; 0 by default. */
+  readonly depth?: number;
   /** See `groupOfKey`; 0 if unknown. */
   readonly group?: number;
   /** Number of equal requests that this stands for; 1 by default. */
@@ -50,6 +52,7 @@ interface PairData {
   size: number;
   site: SiteId;
   kind: number;
+  depth: number;
   group: number;
   low: number;
   high: number;
@@ -67,6 +70,7 @@ export class DemandWindow {
     size: 0,
     site: '' as SiteId,
     kind: 0,
+    depth: 0,
     group: 0,
     low: 0,
     high: 0,
@@ -114,6 +118,7 @@ export class DemandWindow {
     data.size = Math.max(data.size, seen.size);
     data.site = seen.site;
     if (seen.kind !== undefined) data.kind = seen.kind;
+    data.depth = seen.depth ?? 0;
     if (seen.group !== undefined) data.group = seen.group;
     const [low, high] = clientBit(seen.clientPrefix);
     data.low = (data.low | low) >>> 0;
@@ -166,6 +171,7 @@ export class DemandWindow {
         site: data.site,
         size: data.size,
         kind: data.kind,
+        ...(data.depth > 0 && { depth: data.depth }),
         group: data.group,
         clients: [data.low, data.high],
         regions: data.regions,

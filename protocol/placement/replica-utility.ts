@@ -134,9 +134,6 @@ interface Requests {
   readonly askedOrigin: boolean;
 }
 
-/** A forecast does not say when in its horizon the requests come, so it keeps no response fresh that lives for less, s. */
-const ANTICIPATED_PERIOD_MIN_S = 300;
-
 /** The expected time and size of a miss. The edge and the puller measure them, and choose their sources by them. */
 export interface Estimates {
   readonly fetchTimes: FetchTimes;
@@ -280,10 +277,11 @@ export class ReplicaUtility {
       summary.tail.requests,
     );
     this.#tracked.cluster.sightings.add(
-      resources.map(({ kind, clients }, i) => ({
+      resources.map(({ kind, depth = 0, clients }, i) => ({
         resource: numbers[i] ?? 0,
         requests: counts[i] ?? 0,
         kind,
+        depth,
         clients,
       })),
       now,
@@ -415,8 +413,7 @@ export class ReplicaUtility {
     const resource = this.#numbers.find(key16);
     if (resource === undefined) return false;
     const periodS = periodMs / 1000;
-    const isAnticipated =
-      periodS >= ANTICIPATED_PERIOD_MIN_S && this.#utility.anticipated(resource) * periodS >= 1 / 2;
+    const isAnticipated = this.#utility.isAnticipatedWithin(resource, periodS);
     return isAnticipated || this.#tracked.lastRequests.recursWithin(resource, periodS, now / 1000);
   }
 

@@ -1,7 +1,7 @@
 import { countBits } from '../core/math/integers.ts';
-import { isSizeOfPiece } from '../core/slices.ts';
+import { DEPTH_MAX, isRestDepth, isSizeOfPiece, START_BYTES } from '../core/slices.ts';
 import type { ClientBits } from '../demand/summary.ts';
-import { KINDS } from '../sites/file-types.ts';
+import { isMediaKind, KINDS } from '../sites/file-types.ts';
 
 // A few requests at another PoP say little about whether a replica would be used here. So `Utility` learns that chance
 // for classes of similar resources. This file assigns the classes, from *sightings*: the rows of demand summaries.
@@ -9,6 +9,9 @@ import { KINDS } from '../sites/file-types.ts';
 // A class combines the *audience* (how many client networks requested the resource), the age since its first sighting,
 // the kind of content and the size. A new image that three networks requested is thus in another class than one of 500
 // files that a single crawler fetched. Such a run of one client through many files is a *sweep*.
+//
+// Most viewers leave a video early. So the slices after the start of a file, its *rest*, share no class with anything
+// else, and each depth has its own. The start shares the wider classes of its head, which learn twice as fast that way.
 
 /** A client sweeps if it is the only one to request more than this many files. */
 const SWEEP_FILES = 32;
@@ -18,7 +21,6 @@ const CLIENTS = [1, 2, 4];
 const AGES_S = [60, 480, 3_840, 30_720];
 /** Upper bounds of the size classes, bytes. They separate playlists from segments, and thumbnails from posters. */
 const SIZES = [8 << 10, 256 << 10, 8 << 20];
-const STREAMED = [KINDS.indexOf('video'), KINDS.indexOf('audio')];
 /** Audience class of a file that was requested only in a sweep. */
 const SWEPT = CLIENTS.length + 1;
 
@@ -34,6 +36,8 @@ export interface Sighting {
   readonly requests: number;
   /** Index in `KINDS`. */
   readonly kind: number;
+  /** See `depthOf`; 0 by default. */
+  readonly depth?: number;
   readonly clients: ClientBits;
 }
 
@@ -46,6 +50,7 @@ export class Sightings {
   readonly #audiences: Uint8Array;
   readonly #ages: Uint8Array;
   readonly #kinds: Uint8Array;
+  readonly #depths: Uint8Array;
 
   constructor(capacity: number) {
     this.#firstAt = new Uint32Array(capacity);
@@ -54,13 +59,14 @@ export class Sightings {
     this.#audiences = new Uint8Array(capacity);
     this.#ages = new Uint8Array(capacity);
     this.#kinds = new Uint8Array(capacity);
+    this.#depths = new Uint8Array(capacity);
   }
 
   /** Adds the summary of one PoP, which ends at `now`, s. */
   add(sightings: readonly Sighting[], now: number): void {
     const byClients = Map.groupBy(sightings, ({ clients: [low, high] }) => (low | high) >>> 0);
     for (const [bits, files] of byClients) {
-      for (const { resource, requests, kind } of files) {
+      for (const { resource, requests, kind, depth = 0 } of files) {
         if (!this.has(resource)) this.#firstAt[resource] = now;
         const clients = ((this.#clients[resource] ?? 0) | bits) >>> 0;
         const audience = classOf(countBits(clients), CLIENTS);
@@ -70,6 +76,8 @@ export class Sightings {
           audience === 0 && isSweep(files.length, sightings.length) ? SWEPT : audience;
         this.#ages[resource] = classOf(now - (this.#firstAt[resource] ?? 0), AGES_S);
         this.#kinds[resource] = kind < KINDS.length ? kind : 0;
+        // Keep a known depth, because older PoPs report none.
+        this.#depths[resource] ||= depth;
       }
     }
   }
@@ -83,8 +91,14 @@ export class Sightings {
   isFleeting(resource: number, size: number): boolean {
     if (this.#audiences[resource] === SWEPT) return true;
     // A video that is stored in slices is a whole film.
-    if (isSizeOfPiece(size)) return false;
-    return this.#ages[resource] === 0 && STREAMED.includes(this.#kinds[resource] ?? 0);
+    if (isSizeOfPiece(size) || this.#depths[resource]) return false;
+    return this.#ages[resource] === 0 && isMediaKind(this.#kinds[resource] ?? 0);
+  }
+
+  /** Returns the bytes of a resource that a player needs only after it has begun to play; 0 unless it is audio or video. */
+  restBytes(resource: number, size: number): number {
+    if (!isMediaKind(this.#kinds[resource] ?? 0)) return 0;
+    return isRestDepth(this.#depths[resource] ?? 0) ? size : Math.max(0, size - START_BYTES);
   }
 
   /** Returns the ids of three nested classes within a site: by audience, also by age, and also by kind and size. */
@@ -92,11 +106,15 @@ export class Sightings {
     const byAudience = 1 + (this.#audiences[resource] ?? 0);
     const byAge = 16 * byAudience + (this.#ages[resource] ?? 0);
     const byKind = 256 * byAge + 16 * (this.#kinds[resource] ?? 0) + classOf(size, SIZES);
-    return [byAudience, byAge, byKind].map((id) => 16 ** 4 * site + id);
+    const depth = this.#depths[resource] ?? 0;
+    const widely = isRestDepth(depth) ? depth : 0;
+    const idOf = (id: number, atDepth: number) => (DEPTH_MAX + 1) * (16 ** 4 * site + id) + atDepth;
+    return [idOf(byAudience, widely), idOf(byAge, widely), idOf(byKind, depth)];
   }
 
   forget(resource: number): void {
     this.#clients[resource] = 0;
     this.#isSeen[resource] = 0;
+    this.#depths[resource] = 0;
   }
 }

@@ -12,6 +12,7 @@ import { getOrCreate } from '../core/maps.ts';
 //
 // - Each span is four times as long as the one before. One that has not been watched yet is assumed to bring as many
 //   requests as the last, so interest falls with age until a class shows otherwise.
+// - A confirmed prediction counts as watched for its whole span, so that 9 of 10 give a chance of 0.9 whenever they come.
 // - A flood of unwanted files adds watched time without requests, and so stops its own replication.
 
 /** The ages at which the spans begin, and at which the last one ends, s. */
@@ -21,6 +22,8 @@ const SPANS = AGES_S.length - 1;
 const HALF_LIFE_S = 184_320;
 /** Weight of the assumption about a span, in predictions that were watched for all of it. */
 const PRIOR_PREDICTIONS = 4;
+/** Highest chance within one span. Certainty would be an infinite rate. */
+const CHANCE_MAX = 0.999;
 /** Limits of that assumption: spans beyond the watched ones, and the age, s. */
 const REACH = { spans: 2, ageS: 86_400 };
 /** Maximum numbers of resources with open predictions, and of classes. */
@@ -43,6 +46,16 @@ class Tally {
     this.advance(now);
     this.#open[span] = (this.#open[span] ?? 0) + predictions;
     this.watched[span] = (this.watched[span] ?? 0) + (predictions * agoS) / lengthOf(span);
+  }
+
+  /**
+   * Returns the weight of the assumption about a span, in predictions. Of 500 that have just entered it, one is soon
+   * confirmed by luck. Divided by the little time watched, that would promise a request for each of them.
+   */
+  weightOfAssumption(span: number): number {
+    // Spare the first span, which is assumed to bring nothing, or each new prediction would count as failed.
+    const unwatched = span === 0 ? 0 : (this.#open[span] ?? 0) - (this.watched[span] ?? 0);
+    return Math.max(PRIOR_PREDICTIONS, unwatched);
   }
 
   /** Whether a span is near enough to those that were watched to assume anything about it. */
@@ -82,6 +95,8 @@ export class UseForecast {
   readonly #predictions = new BoundedMap<number, readonly Prediction[]>(RESOURCES_MAX);
   /** The open predictions of each span, the oldest first. */
   readonly #spans = Array.from({ length: SPANS }, () => new Set<Prediction>());
+  /** No prediction outgrows its span before these times. Finding the first of a large set is slow after many deletions. */
+  readonly #dueAt = new Float64Array(SPANS);
   readonly #requests = new Float64Array(SPANS);
   #now = 0;
   #turns: number[] = [];
@@ -146,6 +161,7 @@ export class UseForecast {
   setBack(now: number): void {
     for (const resource of [...this.#predictions.keys()]) this.drop(resource);
     this.#now = now;
+    this.#dueAt.fill(0);
   }
 
   /**
@@ -154,15 +170,19 @@ export class UseForecast {
    */
   #requestsBySpan({ tallies }: Prediction): Float64Array {
     const requests = this.#requests;
+    // Compute the chance in each span first, in place.
     for (const [depth, tally] of tallies.entries()) {
       tally.advance(this.#now);
       for (let span = 0; span < SPANS; span += 1) {
         const [requested, watched] = [tally.requested[span] ?? 0, tally.watched[span] ?? 0];
         const wider = requests[span] ?? 0;
         const assumed = depth > 0 ? wider : tally.reaches(span) ? (requests[span - 1] ?? 0) : 0;
-        requests[span] = (requested + PRIOR_PREDICTIONS * assumed) / (watched + PRIOR_PREDICTIONS);
+        const weight = tally.weightOfAssumption(span);
+        requests[span] = (requested + weight * assumed) / (watched + weight);
       }
     }
+    for (let span = 0; span < SPANS; span += 1)
+      requests[span] = -Math.log1p(-Math.min(CHANCE_MAX, requests[span] ?? 0));
     return requests;
   }
 
@@ -170,10 +190,15 @@ export class UseForecast {
   #age(now: number): void {
     if (now <= this.#now) return;
     this.#now = now;
-    for (const [span, predictions] of this.#spans.entries())
+    for (const [span, predictions] of this.#spans.entries()) {
+      if (now < (this.#dueAt[span] ?? 0)) continue;
+      this.#dueAt[span] = now;
       for (const prediction of predictions) {
         const overS = now - prediction.openedAt - startOf(span + 1);
-        if (overS < 0) break;
+        if (overS < 0) {
+          this.#dueAt[span] = prediction.openedAt + startOf(span + 1);
+          break;
+        }
         if (span === SPANS - 1) {
           this.drop(prediction.resource);
           continue;
@@ -186,6 +211,7 @@ export class UseForecast {
         prediction.span += 1;
         this.#spans[prediction.span]?.add(prediction);
       }
+    }
   }
 
   #end(resource: number, requests: 0 | 1): void {
@@ -195,11 +221,13 @@ export class UseForecast {
 
   #close(predictions: readonly Prediction[], requests: 0 | 1): void {
     for (const prediction of predictions) {
-      const { span, entered } = prediction;
+      const { span, entered, openedAt } = prediction;
+      const left = (openedAt + startOf(span + 1) - this.#now) / lengthOf(span);
       this.#spans[span]?.delete(prediction);
       for (const tally of entered) {
         tally.add(span, -1, this.#now);
         tally.requested[span] = (tally.requested[span] ?? 0) + requests;
+        tally.watched[span] = (tally.watched[span] ?? 0) + requests * left;
       }
     }
   }

@@ -88,6 +88,8 @@ const PURGED_S = 1_800;
 const SILENCES_S = [QUIET_S, 4 * QUIET_S, 16 * QUIET_S];
 /** Requests within the horizon from which a forecast opens a claim. */
 const CLAIMED_REQUESTS_MIN = 0.25;
+/** A forecast does not say when in its horizon the requests come, so it keeps no response fresh that lives for less, s. */
+const ANTICIPATED_PERIOD_MIN_S = 300;
 
 /** Time until which an unused replica is not evicted, s. */
 const protectionOf = (kind: ReplicationKind, now: number): number =>
@@ -501,6 +503,11 @@ export class Utility {
     return rate && rate * this.forecastCredit.of(resource);
   }
 
+  /** Whether the forecast alone expects a request within a period, s, so that a response of that lifetime is kept fresh. */
+  isAnticipatedWithin(resource: number, periodS: number): boolean {
+    return periodS >= ANTICIPATED_PERIOD_MIN_S && this.anticipated(resource) * periodS >= 1 / 2;
+  }
+
   /** The utility by which replicas are evicted: infinite for proactive replicas that are still protected. */
   utility(resource: number, now: number): number {
     const isProtected = now < (this.copies.get(resource)?.protectedUntil ?? 0);
@@ -684,13 +691,26 @@ export class Utility {
     const isBounded = reporter !== 0 || (kind === 'demand' && !this.retention.hasRoom);
     const unused = isBounded ? this.copies.unusedBytes(kind) : 0;
     if (unused + size > surroundings.storage * REPLICA_SHARE_MAX) return 'too-large';
+    return this.#pays(resource, kind, chance, peer) ? undefined : 'not-worth-its-bytes';
+  }
+
+  /**
+   * Weighs the time that a replica saves against the price of its bytes. Reading ahead brings the rest of a video in time,
+   * so those bytes save only their time on the link. They pay at a chance of 0.88, or less if that link is slow.
+   */
+  #pays(resource: number, kind: ReplicationKind, chance: number, peer: FetchSource | undefined): boolean {
+    const { surroundings, cluster } = this.#options;
+    const size = surroundings.sizeOf(resource);
     const origin = surroundings.originOf(resource);
-    const savedMs = fetchMs(sourceOfMiss(peer, origin, size), size);
-    const unusedMs = size * (this.isOffPeak ? OFF_PEAK_UNUSED_BYTE_MS : UNUSED_BYTE_MS);
+    const source = sourceOfMiss(peer, origin, size);
+    // Count all bytes as awaited for the other kinds, which foresee a crowd on that link, or a client that is already here.
+    const rest = kind === 'demand' ? cluster.sightings.restBytes(resource, size) : 0;
+    const awaited = size - rest;
+    const savedMs = (rest > 0 && awaited === 0 ? 0 : fetchMs(source, awaited)) + rest * source.byteMs;
+    const byteMs = this.isOffPeak ? OFF_PEAK_UNUSED_BYTE_MS : UNUSED_BYTE_MS;
+    const unusedMs = byteMs * (awaited * (1 - 2 * chance) + rest * (1 - chance));
     // If the replica is used, the price of its traffic would have been paid anyway.
-    const pays =
-      chance * savedMs >= unusedMs * (1 - 2 * chance) + priceOf(peer ?? origin, size) * (1 - chance);
-    return pays ? undefined : 'not-worth-its-bytes';
+    return chance * savedMs >= unusedMs + priceOf(peer ?? origin, size) * (1 - chance);
   }
 
   /** Writes the rates that estimate the demand: four of this PoP, four of the others at its size, and the forecast. */

@@ -27,7 +27,7 @@ export type FileTrait =
   /** A page, or a part of one, that origins compress. */
   | 'text';
 
-/** Classes of content. Messages contain the index, so only append. */
+/** Classes of content. Messages contain the index in four bits, so only append. */
 export const KINDS = [
   'other',
   'page',
@@ -42,6 +42,9 @@ export const KINDS = [
 ] as const;
 
 type Kind = (typeof KINDS)[number];
+
+/** Whether an index in `KINDS` is that of audio or video. */
+export const isMediaKind = (index: number): boolean => KINDS[index] === 'video' || KINDS[index] === 'audio';
 
 /** The kind is an input of forecasts, and PoPs exchange it. */
 const TABLE: readonly (readonly [extensions: string, kind: Kind, ...traits: FileTrait[]])[] = [
@@ -67,10 +70,10 @@ const TABLE: readonly (readonly [extensions: string, kind: Kind, ...traits: File
   ['xbm', 'image'],
 
   ['mp4 webm', 'video', 'asset', 'embedded'],
-  ['mpg mpeg mov avi', 'video'],
+  ['mpg mpeg mov avi mkv', 'video'],
   ['mp3', 'audio', 'asset', 'embedded'],
   ['ogg', 'audio', 'asset'],
-  ['wav au', 'audio'],
+  ['wav au flac opus', 'audio'],
 
   ['m3u8', 'video', 'manifest', 'playlist'],
   ['mpd', 'other', 'manifest', 'playlist'],
@@ -78,13 +81,14 @@ const TABLE: readonly (readonly [extensions: string, kind: Kind, ...traits: File
   ['m4s', 'video', 'fragment', 'streamed'],
   ['cmfa cmfv', 'other', 'fragment', 'streamed'],
   ['m4f fmp4 cmft', 'other', 'fragment'],
-  ['ts', 'video', 'streamed'],
-  ['m4a m4v aac vtt', 'other', 'streamed'],
+  ['ts m4v', 'video', 'streamed'],
+  ['m4a aac', 'audio', 'streamed'],
+  ['vtt', 'other', 'streamed'],
 
   ['zip gz tgz xz zst deb rpm iso', 'archive', 'archive'],
   ['7z bgz bz2 emz gzip lz4 lzma rar svgz tar taz tbz2 txz', 'other', 'archive'],
   ['apk conda crate gem jar nupkg whl', 'other', 'archive'],
-  ['appimage bin dmg exe flac glb img mkv msi opus pak pkg qcow2', 'other'],
+  ['appimage bin dmg exe glb img msi pak pkg qcow2', 'other'],
   ['xml', 'data', 'text'],
   ['json txt csv', 'data'],
 ];

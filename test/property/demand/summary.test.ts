@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
+import { DEPTH_MAX } from '../../../protocol/core/slices.ts';
 import {
   type ClientBits,
   clientsOf,
@@ -18,7 +19,7 @@ const key16 = fc
   .uint8Array({ minLength: 16, maxLength: 16 })
   .map((bytes) => Buffer.from(bytes).toString('hex') as Key16);
 
-const resource = fc.record({
+const file = fc.record({
   key16,
   site: fc.constantFrom('one', 'two').map((site) => site as SiteId),
   size: fc.integer({ min: 0, max: 2 ** 40 }),
@@ -34,6 +35,10 @@ const resource = fc.record({
     { selector: (row) => row.region, minLength: 1, maxLength: 3 },
   ),
 });
+
+const resource = fc
+  .tuple(file, fc.nat(DEPTH_MAX))
+  .map(([row, depth]) => ({ ...row, ...(depth > 0 && { depth }) }));
 
 const summary: fc.Arbitrary<Summary> = fc
   .record({

@@ -32,6 +32,21 @@ describe('UseForecast', () => {
     expect(uses.chance(5_000, 86_400)).toBeLessThan(0.02);
   });
 
+  it('does not take one lucky request at a new age for the rule', () => {
+    const uses = new UseForecast();
+    for (const resource of range(0, 500)) uses.open(resource, [1, 2, 3], START);
+    uses.confirm(0, START + 3_850);
+    expect(uses.chance(1, 86_400)).toBeLessThan(0.05);
+  });
+
+  it.each([2, 14])('finds the share that is requested, if all come after %i s', (afterS) => {
+    const uses = new UseForecast();
+    for (const resource of range(0, 200)) uses.open(resource, NEWS, START);
+    for (const resource of range(0, 140)) uses.confirm(resource, START + afterS);
+    uses.open(999, NEWS, START + 100);
+    expect(uses.chance(999, 15)).toBeCloseTo(0.7, 1);
+  });
+
   it('expects nothing of another class, or of a file that was requested', () => {
     const uses = afterOneEpoch(5);
     uses.open(100, OTHER, START + 30);
