@@ -36,7 +36,7 @@ const HEAVY = [
   'integration/purge/invalidation/restart',
   'integration/storage/{full-store,kill,page-cache,replicas,segments-kill}',
   'property/{consensus/decision/transition,fuzz/decoders}',
-  'unit/{demand/simulate,http/index-names,placement/gain}',
+  'unit/{demand/simulate,http/index-names,placement/gain,placement/videos}',
 ].map((files) => `test/${files}.test.ts`);
 
 /** One project per kind of test. The timeouts allow for a small, busy machine: only a hanging test reaches them. */

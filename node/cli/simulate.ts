@@ -17,6 +17,7 @@ import { guessPublished, readPublished, withPublished } from './simulation/publi
 import type { ReplayOptions } from './simulation/replay.ts';
 import { htmlReport, textReport, verdict } from './simulation/report.ts';
 import { retiredFields } from './simulation/retired.ts';
+import { downloadBytesMaxFor, filesInRuns } from './simulation/slices.ts';
 import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from './simulation/trace.ts';
 
 export interface SimulateOptions {
@@ -54,15 +55,22 @@ export interface SimulateOptions {
 /** Defaults of `--storage` and `--bandwidth`. */
 const STORAGE = '10GiB';
 const BANDWIDTH = '50MiB/s';
-/** Maximum number of requests. Each takes some 25 bytes of memory. */
+/** Maximum number of requests. Each takes some 80 bytes of memory. */
 const REQUESTS_MAX = 100_000_000;
 /** Maximum number of malformed lines that are printed. */
 const SHOWN_MAX = 10;
 const ALL_BYPASSED = 'all requests have bypassed the cache, so the result holds only if they may be stored';
+const NO_LIFETIME =
+  'Nothing expires in this replay. If your responses do, give --lifetime to see what forecasts and refreshes save.';
+const unplacedWarning = (ranges: number): string =>
+  `the log has no Range or Content-Range for ${counted(ranges, 'response')} with status 206. ` +
+  "Each is taken to continue its client's last response for that file, or else to begin at the start";
+const runsWarning = (files: number): string =>
+  `the log has too many slices to replay each, so ${counted(files, 'large file')} will be stored in longer pieces after the first 2 MiB`;
 
 /**
- * Replays logs under Presage and other policies, each with caches of its own, and prints a report. Replays complete
- * responses to GET only: status 200 with a body. Throws `CONFIG_INVALID`, `STORE_IO` or `INPUT_MALFORMED`; returns the
+ * Replays logs under Presage and other policies, each with caches of its own, and prints a report. Replays only
+ * responses to GET with status 200 or 206 and a body. Throws `CONFIG_INVALID`, `STORE_IO` or `INPUT_MALFORMED`; returns the
  * exit code.
  */
 export async function simulate(options: SimulateOptions, io: CommandIo): Promise<number> {
@@ -71,7 +79,11 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
   const [labelOf, placed] = await grouping(options, layout, io);
   const publish = await publisher(options.published);
   const progress = progressLine(io);
-  const { trace, malformed, input } = await readLogs(options, io, progress, (builder) =>
+  const {
+    trace,
+    malformed,
+    input: logged,
+  } = await readLogs(options, io, progress, (builder) =>
     publish(builder.finish(layout.names.length, labelOf, placed), builder),
   );
   const spanS = (trace.at.at(-1) ?? 0) - (trace.at[0] ?? 0);
@@ -87,6 +99,8 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
   const storages = (options.storage ?? STORAGE)
     .split(',')
     .map((text) => setting('--storage', text.trim(), (size) => storageOf(size, unique)));
+  const inRuns = filesInRuns(trace, downloadBytesMaxFor(Math.min(...storages) * (settings.scale ?? 1)));
+  const input = { ...logged, warnings: [...logged.warnings, ...(inRuns > 0 ? [runsWarning(inRuns)] : [])] };
   const policies = await comparePolicies(trace, storages, { ...layout, ...settings }, (done) =>
     progress(`${Math.floor(100 * done)} % replayed`),
   );
@@ -115,6 +129,7 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
     return 0;
   }
   const lines = [...read, '', ...verdict(policies), '', subject, '', textReport(policies), ''];
+  if (settings.lifetimeS === undefined) lines.splice(-1, 0, NO_LIFETIME);
   io.stdout.write(lines.join('\n'));
   return 0;
 }
@@ -209,12 +224,19 @@ async function readLogs(
   const { account, builder } = selections[0];
   const input = account.report();
   if (builder.requests === 0) {
-    const message = ['--log: no complete response to GET', ...inputLines(input)].join('\n');
+    const message = [
+      '--log: no response to GET with status 200 or 206 and a body',
+      ...inputLines(input),
+    ].join('\n');
     const remedy =
       'Use another log, or describe this one with `--format`. docs/reference/logs.md has examples.';
     throw new PresageError('INPUT_MALFORMED', message, { remedy });
   }
-  const warnings = [...(builder === chosen.builder ? [] : [ALL_BYPASSED]), ...input.warnings];
+  const warnings = [
+    ...(builder === chosen.builder ? [] : [ALL_BYPASSED]),
+    ...(builder.unplaced > 0 ? [unplacedWarning(builder.unplaced)] : []),
+    ...input.warnings,
+  ];
   return { trace: finish(builder), malformed, input: { ...input, warnings } };
 }
 
@@ -230,19 +252,19 @@ class Selection {
   /** Throws a `PresageError` for a URL that no PoP would accept. */
   add(entry: LogEntry): void {
     const { at, client, host, url, bytes: sent } = entry;
-    const omission = whyIncomplete(entry) ?? this.account.omissionOf(entry);
+    const omission = whyNoContent(entry) ?? this.account.omissionOf(entry);
     if (omission) return void this.account.leaveOut(omission, sent);
     const { key } = canonicalTarget(host, url, VERBATIM);
-    this.builder.add({ at, client, key, bytes: sent, referrer: referrerOf(entry) });
+    const range = entry.status === 206 ? (entry.range ?? {}) : undefined;
+    this.builder.add({ at, client, key, bytes: sent, range, referrer: referrerOf(entry) });
     this.account.use(entry);
   }
 }
 
-function whyIncomplete({ method, status, bytes: sent }: LogEntry): Omission | undefined {
+function whyNoContent({ method, status, bytes: sent }: LogEntry): Omission | undefined {
   if (method !== 'GET') return 'method';
-  if (status === 206) return 'range';
   if (status === 304) return 'not-modified';
-  if (status !== 200) return 'status';
+  if (status !== 200 && status !== 206) return 'status';
   return sent === 0 ? 'empty' : undefined;
 }
 

@@ -18,8 +18,9 @@ export async function readLog(
   for await (const batch of readLogFile(dataFile(file), { host: 'site' })) {
     for (const entry of batch) {
       const { at, client, method, host, url, status, bytes } = entry;
-      if (method === 'GET' && status === 200 && bytes > 0)
-        builder.add({ at, client, key: nameOf(host + url, at), bytes, referrer: referrerOf(entry) });
+      const range = status === 206 ? (entry.range ?? {}) : undefined;
+      if (method === 'GET' && (status === 200 || range) && bytes > 0)
+        builder.add({ at, client, key: nameOf(host + url, at), bytes, range, referrer: referrerOf(entry) });
     }
   }
   return builder.finish(POPS, labelOf, placed);

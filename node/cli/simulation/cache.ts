@@ -40,7 +40,8 @@ export class SimulatedCache {
   /** Records a fetch or a revalidation that has started. */
   expect(resource: number, readyAt: number, expiresAt: number): void {
     this.#readyAt[resource] = readyAt;
-    if (Number.isFinite(expiresAt)) this.#expiresAt ??= new Float64Array(this.#sizes.length);
+    if (Number.isFinite(expiresAt))
+      this.#expiresAt ??= new Float64Array(this.#sizes.length).fill(Number.POSITIVE_INFINITY);
     if (this.#expiresAt) this.#expiresAt[resource] = expiresAt;
   }
 

@@ -24,6 +24,7 @@ const POLICIES: readonly string[] = [
   'oracle',
   'shielded-lru',
   WITHOUT_FORECASTS,
+  'no-parents',
 ];
 
 /**
@@ -39,6 +40,7 @@ const JOBS: readonly (readonly string[])[] = [
   ['s3-fifo'],
   ['popularity-push'],
   ['cooperative'],
+  ['no-parents'],
   ['shielded-lru'],
   ['reactive-lru'],
 ];

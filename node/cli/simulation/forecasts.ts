@@ -12,6 +12,12 @@ export const HORIZON_S = 7_200;
  * share of a resource, and the resources with the most news come first.
  */
 const FORECASTS_PER_REQUEST = 1 / 64;
+/**
+ * A resource without news may still have a daily peak ahead. Each request pays the same share again for those that were
+ * requested at this time yesterday, and any log may have this many of their forecasts.
+ */
+const FREE_QUIET_FORECASTS = 500;
+const DAY_S = 86_400;
 /** Number of rounds that share the priors of short series. */
 const PROFILE_ROUNDS = 24;
 
@@ -43,8 +49,11 @@ export class Forecasts {
   readonly #news = new Map<Key16, number>();
   /** Requests per second at each PoP, and until when they hold. */
   readonly #rates = new Map<Key16, { readonly rates: readonly number[]; readonly until: number }>();
+  /** The requests for resources with a series in the windows of the last day, oldest first. */
+  readonly #past: { readonly to: number; readonly requests: ReadonlyMap<Key16, number> }[] = [];
   #from: number;
   #credit = 0;
+  #quietCredit = FREE_QUIET_FORECASTS;
 
   constructor(pops: number, start: number, intervalS: number) {
     this.#outlook = new Outlook(HISTORY_BYTES, 1_000 * PROFILE_ROUNDS * intervalS);
@@ -56,19 +65,23 @@ export class Forecasts {
     const counts = this.#window.get(resource) ?? new Map<number, number>();
     this.#window.set(resource, counts.set(pop, (counts.get(pop) ?? 0) + 1));
     this.#credit += FORECASTS_PER_REQUEST;
+    this.#quietCredit += FORECASTS_PER_REQUEST;
   }
 
   /** Ends the window and updates the forecasts. `counted` may add series to the summary. */
   update(now: number, counted: (summary: Summary) => Summary): void {
     const summary = counted(this.#close(now));
     this.#outlook.add(summary);
+    const window = new Map<Key16, number>();
+    this.#past.push({ to: now, requests: window });
     for (const { key16, regions } of summary.resources) {
       if ((this.#outlook.history.get(key16)?.slot ?? -1) < 0) continue;
       const requests = regions.reduce((sum, { count }) => sum + count, 0);
       this.#news.set(key16, (this.#news.get(key16) ?? 0) + requests);
+      window.set(key16, requests);
     }
     for (const [key16, { until }] of this.#rates) if (until <= now) this.#rates.delete(key16);
-    this.#forecast(this.#takeDue(), now, summary.to - summary.from);
+    this.#forecast(new Set([...this.#takeDue(), ...this.#takeQuiet(now)]), now, summary.to - summary.from);
   }
 
   /** The resources and families with expected requests at a PoP, and how many per second. */
@@ -90,7 +103,7 @@ export class Forecasts {
   }
 
   /** All families, and as many resources as have been paid for. */
-  #takeDue(): Set<Key16> {
+  #takeDue(): Key16[] {
     const families = [...this.#news.keys()].filter(isFamily);
     const resources = [...this.#news]
       .filter(([key16]) => !isFamily(key16))
@@ -99,7 +112,21 @@ export class Forecasts {
       .map(([key16]) => key16);
     this.#credit -= resources.length;
     for (const key16 of resources) this.#news.delete(key16);
-    return new Set([...families, ...resources]);
+    return [...families, ...resources];
+  }
+
+  /** As many resources without recent requests as have been paid for, by their requests in yesterday's horizon. */
+  #takeQuiet(now: number): Key16[] {
+    while (this.#past[0]!.to <= now - DAY_S) this.#past.shift();
+    const yesterday = new Map<Key16, number>();
+    for (const { to, requests } of this.#past) {
+      if (to <= now - DAY_S + HORIZON_S)
+        for (const [key16, count] of requests) yesterday.set(key16, (yesterday.get(key16) ?? 0) + count);
+      else if (to > now - HORIZON_S) for (const key16 of requests.keys()) yesterday.delete(key16);
+    }
+    const due = [...yesterday].sort((a, b) => b[1] - a[1]).slice(0, Math.floor(this.#quietCredit));
+    this.#quietCredit -= due.length;
+    return due.map(([key16]) => key16);
   }
 
   #forecast(due: ReadonlySet<Key16>, nowS: number, windowMs: number): void {

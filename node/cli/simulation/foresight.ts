@@ -4,6 +4,7 @@ import { accountOf, Families, type FamilyScope, type NewFile } from '../../../pr
 import { REPLICATION_KINDS } from '../../../protocol/placement/replication-accounts.ts';
 import type { Utility } from '../../../protocol/placement/utility.ts';
 import { Forecasts, HORIZON_S, keyOf, resourceOf, SITE } from './forecasts.ts';
+import type { Refreshes } from './refreshes.ts';
 import type { Contribution, Replay } from './replay.ts';
 import type { PublishedName } from './trace.ts';
 
@@ -21,16 +22,24 @@ const FIGURES = ['copies', 'bytes', 'uses', 'usedBytes', 'savedMs'] as const;
 export class Foresight {
   readonly #replay: Replay;
   readonly #pops: readonly Utility[];
+  readonly #refreshes: readonly Refreshes[];
   readonly #families: readonly Families[];
   readonly #forecasts: Forecasts | undefined;
   /** The totals of each PoP at the end of the warm-up. PoPs that were replaced since then stay in here. */
   readonly #before = new Map<Utility, readonly Contribution[]>();
 
   /** `pops` may change when a PoP is replaced. */
-  constructor(replay: Replay, pops: readonly Utility[], epochS: number, hasForecasts: boolean) {
+  constructor(
+    replay: Replay,
+    pops: readonly Utility[],
+    refreshes: readonly Refreshes[],
+    epochS: number,
+    hasForecasts: boolean,
+  ) {
     const { trace, options, now } = replay;
     this.#replay = replay;
     this.#pops = pops;
+    this.#refreshes = refreshes;
     this.#families = pops.map(() => new Families());
     const epochs = Math.min(INTERVAL_MAX_S, ((trace.at.at(-1) ?? 0) - now) / ROUNDS) / epochS;
     const intervalS = epochS * Math.max(1, Math.floor(epochs));
@@ -88,7 +97,14 @@ export class Foresight {
     const rates = forecasts
       .filter(({ key16 }) => !isFamily(key16))
       .map(({ key16, rate }) => [resourceOf(key16), rate] as const);
+    // Catch up first, or the new forecast would renew responses in a pause that is already over.
+    this.#refreshes[pop]?.advance(this.#replay, utility);
     utility.setForecasts(rates, HORIZON_S, this.#replay.now);
+    this.#refreshes[pop]?.resume(
+      rates.map(([resource]) => resource),
+      this.#replay,
+      utility,
+    );
     this.#families[pop]?.expect(forecasts.filter(({ key16 }) => isFamily(key16)));
     this.#replicateNewFiles(pop, utility, 'all');
     for (const [resource] of rates)

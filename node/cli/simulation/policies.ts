@@ -18,6 +18,7 @@ const createLru = (_pop: number, { trace }: Replay): EvictionOrder =>
 export const REACTIVE_POLICIES: readonly Policy[] = [
   { name: 'reactive-lru', upstream: 'origin', createOrder: createLru },
   { name: 'shielded-lru', upstream: 'shield', createOrder: createLru },
+  { name: 'no-parents', upstream: 'holders', createOrder: createLru },
   { name: 'cooperative', upstream: 'peers', createOrder: createLru },
   {
     name: 'gdsf',

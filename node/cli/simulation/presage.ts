@@ -1,4 +1,5 @@
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { STORED_HEAD_BYTES } from '../../../protocol/core/slices.ts';
 import { clientBit } from '../../../protocol/demand/summary.ts';
 import { ClusterDemand } from '../../../protocol/placement/cluster-demand.ts';
 import { leastUtility } from '../../../protocol/placement/least-utility.ts';
@@ -13,6 +14,7 @@ import { partsOf } from './parts.ts';
 import { Refreshes } from './refreshes.ts';
 import type { Contribution, Policy, Replay } from './replay.ts';
 import { ReplayedSequences } from './sequences.ts';
+import { depthOfResource, isSlice, isSlicedFile } from './slices.ts';
 import { warmAfterPurge, warmNewPop } from './warming.ts';
 
 /** Default time between two exchanges of summaries, s. */
@@ -31,7 +33,7 @@ export class PresagePolicy implements Policy {
   readonly isPresage = true;
   readonly pops: Utility[] = [];
   readonly #limits: DaemonLimits[] = [];
-  /** Whether the current request is in the sample. */
+  /** Whether the current request for a file is in the sample. Those for slices always are. */
   #isCounted = true;
   #cluster: ClusterDemand | undefined;
   /** Requests of this epoch at each PoP, by resource. */
@@ -71,7 +73,9 @@ export class PresagePolicy implements Policy {
         cluster,
         surroundings: {
           isStored: (resource) => replay.has(pop, resource),
-          sizeOf: (resource) => trace.sizes[resource] ?? 0,
+          // Give a head its stored size, by which `Sightings` tells a film from a live segment.
+          sizeOf: (resource) =>
+            isSlicedFile(trace, resource) ? STORED_HEAD_BYTES : (trace.sizes[resource] ?? 0),
           nearestPeer: (resource) => replay.sources.nearestPeer(pop, resource),
           originOf: () => replay.sources.origin(pop),
           storage: options.storage,
@@ -126,11 +130,11 @@ export class PresagePolicy implements Policy {
   }
 
   advance(now: number, replay: Replay): void {
-    for (const refreshes of this.#refreshes) refreshes.advance(replay);
+    for (const [pop, refreshes] of this.#refreshes.entries()) refreshes.advance(replay, this.pops[pop]!);
     this.#followTrends(replay);
     if (now < this.#epochEnd) return;
     const { epochS = EPOCH_S } = replay.options;
-    this.#foresight ??= new Foresight(replay, this.pops, epochS, this.#hasForecasts);
+    this.#foresight ??= new Foresight(replay, this.pops, this.#refreshes, epochS, this.#hasForecasts);
     const epochs = 1 + Math.floor((now - this.#epochEnd) / epochS);
     this.#epochEnd = epochS * (1 + Math.floor(now / epochS));
     const changed = new Set<number>();
@@ -141,6 +145,7 @@ export class PresagePolicy implements Policy {
       for (const [resource, count] of counts) {
         changed.add(resource);
         for (const limits of this.#limits) limits.track(resource);
+        if (isSlice(replay.trace, resource)) continue;
         for (const refreshes of others) refreshes.add(resource, now, count, epochS);
       }
       this.#cluster?.add(pop, counts, now);
@@ -164,27 +169,29 @@ export class PresagePolicy implements Policy {
     this.#sequences ??= new ReplayedSequences(replay, this.pops);
     this.#sequences.requested(pop, trace.client[index] ?? 0, resource);
     const isCold = !replay.has(pop, resource) || this.pops[pop]!.copies.get(resource) !== undefined;
-    const count = isCold ? 1 : this.#limits[pop]!.weighHit();
-    this.#isCounted = count > 0;
+    const isOfFile = !isSlice(trace, resource);
+    const count = isCold || !isOfFile ? 1 : this.#limits[pop]!.weighHit();
+    if (isOfFile) this.#isCounted = count > 0;
     this.#foresight?.requested(resource, pop);
     if (count === 0) return;
     this.#limits[pop]!.track(resource);
-    this.#refreshes[pop]?.add(resource, now, count);
+    if (isOfFile) this.#refreshes[pop]?.add(resource, now, count);
     const { requests = 0, clients = [0, 0] } = this.#requests[pop]?.get(resource) ?? {};
     const [low, high] = clientBit(trace.client[index] ?? 0);
     this.#requests[pop]?.set(resource, {
       resource,
       requests: requests + count,
       kind: trace.kinds?.[resource] ?? 0,
+      depth: depthOfResource(trace, resource),
       clients: [clients[0] | low, clients[1] | high],
     });
     this.pops[pop]?.count(resource, now, count);
   }
 
   served(index: number, replay: Replay): void {
-    if (!this.#isCounted) return;
     const { trace, now } = replay;
     const resource = trace.resource[index] ?? 0;
+    if (!this.#isCounted && !isSlice(trace, resource)) return;
     const pop = trace.pop[index] ?? 0;
     const utility = this.pops[pop]!;
     for (const order of utility.visit(resource, trace.client[index] ?? 0, now))

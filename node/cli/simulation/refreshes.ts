@@ -1,10 +1,11 @@
 import { LastRequests } from '../../../protocol/placement/last-requests.ts';
+import type { Utility } from '../../../protocol/placement/utility.ts';
 import type { Replay } from './replay.ts';
 
 /** How often a PoP checks the demand for a response in each lifetime. */
 const CHECKS_PER_LIFETIME = 4;
 
-/** Renews the responses of one PoP before they expire, as long as it expects a request from any PoP. Times are s. */
+/** Renews the responses of one PoP before they expire, while recent requests at any PoP, or its forecast, promise another one. Times are s. */
 export class Refreshes {
   readonly #pop: number;
   readonly #lifetime: number;
@@ -24,13 +25,24 @@ export class Refreshes {
     this.#watched.add(resource);
   }
 
-  advance(replay: Replay): void {
+  /** Watches resources for which a new forecast expects requests. They may have expired long ago. */
+  resume(resources: readonly number[], replay: Replay, utility: Utility): void {
+    for (const resource of resources) {
+      if (!utility.isAnticipatedWithin(resource, this.#lifetime)) continue;
+      this.#watched.add(resource);
+      replay.refresh(this.#pop, resource, replay.now, this.#checkAt);
+    }
+  }
+
+  advance(replay: Replay, utility: Utility): void {
     const step = this.#lifetime / CHECKS_PER_LIFETIME;
     // Responses are also renewed during the pauses of a trace.
     for (; this.#checkAt <= replay.now && this.#watched.size > 0; this.#checkAt += step) {
       for (const resource of this.#watched) {
-        if (this.#lastRequests.recursWithin(resource, this.#lifetime, this.#checkAt))
-          replay.refresh(this.#pop, resource, this.#checkAt, this.#checkAt + step);
+        const isExpected =
+          utility.isAnticipatedWithin(resource, this.#lifetime) ||
+          this.#lastRequests.recursWithin(resource, this.#lifetime, this.#checkAt);
+        if (isExpected) replay.refresh(this.#pop, resource, this.#checkAt, this.#checkAt + step);
         else this.#watched.delete(resource);
       }
     }

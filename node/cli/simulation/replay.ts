@@ -1,6 +1,8 @@
+import { START_BYTES } from '../../../protocol/core/slices.ts';
 import { fetchMs } from '../../../protocol/placement/miss-cost.ts';
 import type { ReplicationKind } from '../../../protocol/placement/replication-accounts.ts';
 import type { ReplicationOrder, Utility } from '../../../protocol/placement/utility.ts';
+import { isMediaKind } from '../../../protocol/sites/file-types.ts';
 import { SimulatedCache } from './cache.ts';
 import {
   AFTERMATH_S,
@@ -10,6 +12,7 @@ import {
   disruptionsOf,
 } from './disruptions.ts';
 import type { EvictionOrder } from './eviction-order.ts';
+import { isSlice, isSlicedFile, slicesOf } from './slices.ts';
 import {
   type Need,
   type SimulatedDelivery,
@@ -18,6 +21,7 @@ import {
   type SourcesOptions,
 } from './sources.ts';
 import type { Trace } from './trace.ts';
+import { type Waiting, Waits } from './waits.ts';
 
 // The trace-driven cache simulator behind `presage simulate`. It estimates from an access log what Presage would gain
 // over policies such as LRU with an origin shield. Hit ratios alone would favor replicating everything, so it also
@@ -30,7 +34,12 @@ import type { Trace } from './trace.ts';
 // - Time comes from the log. No daemon runs, and only the sizes of bodies are kept.
 // - The replications to one PoP queue for its bandwidth, and take storage only when they arrive.
 // - Concurrent misses at a PoP are collapsed, and none of them counts as a hit.
+// - A request for a large file reads its head and slices (`slices.ts`), and is a hit only if all of them are.
+// - A player waits for the first bytes of its range, and any other client for the last one.
 // - Replicated bytes count as wasted unless a client requests them before their eviction.
+
+/** Number of requests between two reports of progress. */
+const PROGRESS_REQUESTS = 256;
 
 /** Capacities, distances and settings of the replayed PoPs. */
 export interface ReplayOptions extends SourcesOptions, DisruptionOptions {
@@ -58,7 +67,7 @@ export interface Policy {
   advance?(now: number, replay: Replay): void;
   /** Called when a request arrives, before its response is stored. `index` is its position in the trace. */
   requested?(index: number, replay: Replay): void;
-  /** Called after each request. */
+  /** Called after each request. Those for a head and its slices are all `requested` before the first is served. */
   served?(index: number, replay: Replay): void;
   /** Called after the last request. */
   contributions?(): readonly Contribution[];
@@ -90,12 +99,9 @@ export interface PolicyOutcome {
   /** Bytes that were replicated ahead of demand, and those that no client requested before their eviction. */
   readonly prefetchedBytes: number;
   readonly wastedBytes: number;
-  readonly latencyMs: {
-    readonly mean: number;
-    readonly p50: number;
-    readonly p95: number;
-    readonly p99: number;
-  };
+  readonly latencyMs: Waiting;
+  /** The part of `latencyMs` that is for the start of audio and video. Missing if no client has requested one. */
+  readonly startMs?: Waiting;
   /** Effect of proactive replication, by reason. Only Presage's policies report it. */
   readonly contributions?: readonly Contribution[];
   /** Missing without disruptions. */
@@ -126,6 +132,13 @@ interface Event {
   run(): void;
 }
 
+/** The pieces that one request has fetched so far. */
+interface Transfer {
+  at: number;
+  queued: number;
+  via?: number | undefined;
+}
+
 /** Replays a trace under one policy. Each PoP has a cache of its own, and every fetch takes time. */
 export class Replay {
   readonly trace: Trace;
@@ -148,7 +161,8 @@ export class Replay {
   readonly #requested: Uint8Array;
   /** For each resource, the end of its last fetch from the origin, s. */
   readonly #originBusyUntil: Float64Array;
-  readonly #latencies: Float32Array;
+  #latencies = new Waits();
+  #starts = new Waits();
 
   constructor(trace: Trace, options: ReplayOptions, policy: Policy) {
     const { pops, sizes } = trace;
@@ -160,12 +174,11 @@ export class Replay {
     this.#unused = Array.from({ length: pops }, () => new Set());
     this.#requested = new Uint8Array(sizes.length * pops);
     this.#originBusyUntil = new Float64Array(sizes.length);
-    this.#latencies = new Float32Array(trace.requests);
     this.#caches = Array.from(
       { length: pops },
       (_, pop) => new SimulatedCache(sizes, options.storage, policy.createOrder(pop, this)),
     );
-    this.sources = new Sources(options, policy.upstream, sizes, this.#caches);
+    this.sources = new Sources(options, policy.upstream, trace, this.#caches);
     for (const one of disruptionsOf(trace, options).reverse())
       this.schedule(one.at, () => this.#disrupt(one));
   }
@@ -218,6 +231,10 @@ export class Replay {
     if (!order) return;
     this.copy(pop, order.resource, neededSince);
     utility.copied(order, this.now);
+    // The slices of a new file have no demand of their own yet, so they travel with its head.
+    if (order.kind !== 'published' || !isSlicedFile(this.trace, order.resource)) return;
+    for (const slice of slicesOf(this.trace, order.resource)) this.copy(pop, slice);
+    utility.arrived(order.resource, this.now, this.trace.slices?.fileSizes[order.resource]);
   }
 
   /** Renews a stored response at the time `at`, without a waiting client, if it would expire before `until`. */
@@ -228,23 +245,25 @@ export class Replay {
   }
 
   run(progress: (share: number) => void = () => undefined): PolicyOutcome {
-    const { requests, at } = this.trace;
-    const step = Math.ceil(requests / 100);
+    const { requests, at, resource } = this.trace;
     const firstCounted = at.findIndex((time) => time >= (at[0] ?? 0) + (this.options.warmUpS ?? 0));
-    for (let index = 0; index < requests; index += 1) {
-      if (index % step === 0) progress(index / requests);
-      if (index === firstCounted) this.#startCounting();
-      this.#moveTo(at[index] ?? 0);
+    for (let [first, end, nth] = [0, 1, 0]; first < requests; first = end++, nth += 1) {
+      while (end < requests && isSlice(this.trace, resource[end]!)) end += 1;
+      if (nth % PROGRESS_REQUESTS === 0) progress(first / requests);
+      if (first === firstCounted) this.#startCounting();
+      this.#moveTo(at[first] ?? 0);
       this.#policy.advance?.(this.now, this);
-      this.#policy.requested?.(index, this);
-      this.#serve(index);
-      this.#policy.served?.(index, this);
+      for (let index = first; index < end; index += 1) this.#policy.requested?.(index, this);
+      this.#serve(nth, first, end);
+      for (let index = first; index < end; index += 1) this.#policy.served?.(index, this);
     }
     return this.#outcome();
   }
 
   #startCounting(): void {
     this.totals = new Totals();
+    this.#latencies = new Waits();
+    this.#starts = new Waits();
     for (const copies of this.#unused) copies.clear();
   }
 
@@ -269,63 +288,85 @@ export class Replay {
     }
   }
 
-  #serve(index: number): void {
-    const { trace, totals } = this;
-    const resource = trace.resource[index] ?? 0;
-    const pop = trace.pop[index] ?? 0;
-    const size = trace.sizes[resource] ?? 0;
-    // A replica that was evicted before this request counts as unused.
-    const isCopied = this.#unused[pop]?.delete(resource) && this.has(pop, resource);
-    const waitMs = this.#obtain(pop, resource, size);
-    const isHit = waitMs === undefined;
-    const pair = resource * trace.pops + pop;
+  /** Serves the `nth` request for a file. Those for its pieces are at the positions from `first` to before `end`. */
+  #serve(nth: number, first: number, end: number): void {
+    const { trace, totals, now } = this;
+    const [file, pop] = [trace.resource[first]!, trace.pop[first]!];
+    const range = { start: trace.ranges?.start[nth] ?? 0, end: trace.ranges?.end[nth] ?? trace.sizes[file]! };
+    const isPlayed =
+      trace.isPlayed?.[file] === 1 || (isSlicedFile(trace, file) && isMediaKind(trace.kinds?.[file] ?? 0));
+    const awaitedEnd = isPlayed ? Math.min(range.end, range.start + START_BYTES) : range.end;
+    const transfer: Transfer = { at: now, queued: 0 };
+    let [waitMs, isHit, waitsForOrigin] = [0, true, false];
+    for (let index = first; index < end; index += 1) {
+      const resource = trace.resource[index]!;
+      const size = trace.sizes[resource]!;
+      const from = trace.slices?.offsets[resource] ?? 0;
+      const to = from + size;
+      const sent = Math.max(0, Math.min(to, range.end) - Math.max(from, range.start));
+      // A replica that was evicted before this request counts as unused.
+      if (this.#unused[pop]?.delete(resource) && this.has(pop, resource)) totals.usedBytes += size;
+      const isRevalidated = this.has(pop, resource) && this.readyAt(pop, resource) <= now;
+      const ms = this.#obtain(pop, resource, transfer);
+      totals.bytes += sent;
+      if (ms === undefined) {
+        totals.hitBytes += sent;
+        continue;
+      }
+      isHit = false;
+      waitsForOrigin ||= now < this.#originBusyUntil[resource]!;
+      const unawaitedMs = isRevalidated ? 0 : (1000 * Math.max(0, to - awaitedEnd)) / this.options.fetchRate;
+      if (from < awaitedEnd) waitMs = Math.max(waitMs, ms - unawaitedMs);
+    }
+    const { clientMs, workMs = 0 } = this.options;
+    const ms = clientMs + (this.#policy.isPresage ? workMs : 0) + waitMs;
+    if (waitsForOrigin) totals.waitedForOrigin += 1;
+    if (isPlayed && range.start === 0) this.#starts.add(ms);
+    this.#count(pop, file, isHit, ms);
+  }
+
+  #count(pop: number, file: number, isHit: boolean, ms: number): void {
+    const { totals } = this;
+    const pair = file * this.trace.pops + pop;
     if (this.#requested[pair] === 0) {
       this.#requested[pair] = 1;
       if (isHit) totals.coldMissesAvoided += 1;
       else totals.coldMisses += 1;
     }
-    if (isCopied) totals.usedBytes += size;
-    if (isHit) {
-      totals.hits += 1;
-      totals.hitBytes += size;
-    } else if (this.now < (this.#originBusyUntil[resource] ?? 0)) totals.waitedForOrigin += 1;
-    const { clientMs, workMs = 0 } = this.options;
-    const ms = clientMs + (this.#policy.isPresage ? workMs : 0) + (waitMs ?? 0);
-    this.#latencies[totals.requests] = ms;
+    this.#latencies.add(ms);
     if (this.now < (this.#disruptedUntil[pop] ?? 0)) {
       totals.aftermath.requests += 1;
       totals.aftermath.hits += Number(isHit);
       totals.aftermath.ms += ms;
     }
     totals.requests += 1;
-    totals.bytes += size;
+    totals.hits += Number(isHit);
   }
 
-  /** Returns how long a client waits for the resource, ms, or undefined for a hit. */
-  #obtain(pop: number, resource: number, size: number): number | undefined {
-    const { now } = this;
+  /** Returns how long it takes until the last byte of the resource is here, ms, or undefined for a hit. */
+  #obtain(pop: number, resource: number, transfer: Transfer): number | undefined {
+    const { now, trace, sources } = this;
     const cache = this.#caches[pop]!;
     const isStored = cache.has(resource);
     if (isStored) cache.order.used(resource);
     const leftMs = 1000 * (cache.readyAt(resource) - now);
-    if (cache.ordered.has(resource)) return leftMs > 0 ? this.#raceCopy(pop, resource, leftMs) : undefined;
-    if (leftMs > 0) return leftMs;
-    if (isStored && now < cache.expiresAt(resource)) return undefined;
+    const isOrdered = cache.ordered.has(resource);
+    if (leftMs <= 0 && (isOrdered || (isStored && now < cache.expiresAt(resource)))) return undefined;
     // A log does not tell when a file has changed, so every revalidation succeeds.
-    const ms = this.#fetch({ pop, resource, size: isStored ? 0 : size, at: now, prefersPeers: false });
-    cache.store(resource);
-    return ms;
-  }
-
-  /** A client does not queue behind a slow replication, but asks the origin. Returns how long it waits, ms. */
-  #raceCopy(pop: number, resource: number, leftMs: number): number {
-    const size = this.trace.sizes[resource] ?? 0;
-    if (leftMs <= fetchMs(this.sources.origin(pop), size)) return leftMs;
-    const cache = this.#caches[pop]!;
-    const need = { pop, resource, size, at: this.now, prefersPeers: false };
-    const ms = this.#fetch(need, this.sources.fromOrigin(need));
+    const size = isStored ? 0 : trace.sizes[resource]!;
+    // A client does not queue behind a slow replication, but asks the origin.
+    const isOvertaken = isOrdered && leftMs > fetchMs(sources.origin(pop), transfer.queued + size);
+    if (leftMs > 0 && !isOvertaken) return leftMs;
+    const need = { pop, resource, size, prefersPeers: false, ...transfer };
+    const delivery = isOvertaken ? sources.fromOrigin(need) : sources.fetch(need);
+    const ms = 1000 * (need.at - now) + this.#fetch(need, delivery);
     cache.ordered.delete(resource);
     cache.store(resource);
+    transfer.queued += size;
+    if (isSlice(trace, resource)) return ms;
+    // The origin sends the slices in its response with the head. Any other slice is requested only after the head.
+    if (size > 0 && (delivery.asksOrigin || this.#policy.upstream === 'shield')) transfer.via = delivery.via;
+    else Object.assign(transfer, { at: now + ms / 1000, queued: 0 });
     return ms;
   }
 
@@ -345,9 +386,6 @@ export class Replay {
 
   #outcome(): PolicyOutcome {
     const { totals } = this;
-    const sorted = this.#latencies.subarray(0, totals.requests).sort();
-    const quantile = (q: number) => Math.round(sorted[Math.floor(q * (sorted.length - 1))] ?? 0);
-    const mean = sorted.reduce((sum, ms) => sum + ms, 0) / Math.max(1, totals.requests);
     const ratio = (part: number, whole: number) => Math.round((10_000 * part) / Math.max(1, whole)) / 10_000;
     const { requests, hits, ms } = totals.aftermath;
     return {
@@ -360,12 +398,8 @@ export class Replay {
       peerBytes: totals.peerBytes,
       prefetchedBytes: totals.copiedBytes,
       wastedBytes: totals.copiedBytes - totals.usedBytes,
-      latencyMs: {
-        mean: Math.round(mean * 10) / 10,
-        p50: quantile(0.5),
-        p95: quantile(0.95),
-        p99: quantile(0.99),
-      },
+      latencyMs: this.#latencies.summary(),
+      ...(this.#starts.count > 0 && { startMs: this.#starts.summary() }),
       ...(this.#policy.contributions && { contributions: this.#policy.contributions() }),
       ...(requests > 0 && {
         aftermath: {

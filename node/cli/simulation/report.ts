@@ -18,6 +18,20 @@ function difference(value: number, base: number): string {
   return share === 0 ? 'as much' : `${Math.abs(share)} % ${share < 0 ? 'less' : 'more'}`;
 }
 
+/** Splits the change in waiting into its causes, because two of them need no prediction. */
+function causes(outcomes: readonly ReplayOutcome[], storage: number): string[] {
+  const [separate, ...steps] = ['reactive-lru', 'no-parents', 'cooperative', 'presage'].map(
+    (policy) => outcomeOf(outcomes, policy, storage)?.latencyMs.mean,
+  );
+  if (!separate || steps.includes(undefined)) return [];
+  const [held = 0, parents = 0, all = 0] = steps.map((ms = 0) => Math.round(100 * (1 - ms / separate)));
+  if (held === 0 && parents === 0 && all === 0) return [];
+  return [
+    `Of the waiting at ordinary caches, fetching through a parent saves ${parents - held} %, ` +
+      `fetching what other PoPs store ${held} %, and Presage's replication and eviction ${all - parents} %.`,
+  ];
+}
+
 /** Summarizes the comparison in sentences for the operator. */
 export function verdict(outcomes: readonly ReplayOutcome[]): string[] {
   const storages = [...new Set(outcomes.map(({ storage }) => storage))].sort((a, b) => a - b);
@@ -33,10 +47,15 @@ export function verdict(outcomes: readonly ReplayOutcome[]): string[] {
     const bySize = gdsf
       ? ` If those evicted by GDSF, clients would wait ${difference(presage.latencyMs.mean, gdsf.latencyMs.mean)} with Presage.`
       : '';
+    const { startMs } = presage;
     return [
-      `With ${bytes(storage)} per PoP, clients would wait ${wait}, and the origin would send ${origin}. ` +
-        `Against caches that already fetch from each other, clients would wait ${peers}.${bySize}`,
-    ];
+      `With ${bytes(storage)} per PoP, clients would wait ${wait}, and the origin would send ${origin}.`,
+      ...causes(outcomes, storage),
+      `Against caches that already fetch from each other, clients would wait ${peers}.${bySize}`,
+      ...(startMs
+        ? [`Audio and video would start after ${startMs.mean} ms instead of ${separate.startMs?.mean} ms.`]
+        : []),
+    ].join(' ');
   });
   const largest = outcomeOf(outcomes, 'presage', storages.at(-1) ?? 0);
   const enough = storages.find((storage) => {
@@ -49,11 +68,13 @@ export function verdict(outcomes: readonly ReplayOutcome[]): string[] {
 }
 
 export function textReport(outcomes: readonly ReplayOutcome[]): string {
+  const hasStarts = outcomes.some(({ startMs }) => startMs);
   const titles = [
     '>storage',
     'policy',
     '>mean ms',
     '>p95 ms',
+    ...(hasStarts ? ['>start ms'] : []),
     '>hits',
     '>bytes hit',
     '>cold misses',
@@ -68,6 +89,7 @@ export function textReport(outcomes: readonly ReplayOutcome[]): string {
     outcome.policy,
     outcome.latencyMs.mean,
     outcome.latencyMs.p95,
+    ...(hasStarts ? [outcome.startMs?.mean ?? ''] : []),
     percent(outcome.hitRatio),
     percent(outcome.byteHitRatio),
     outcome.coldMisses,
@@ -122,7 +144,20 @@ const escapeHtml = (text: string): string =>
 
 /** Width and height of a plot, and the room for its labels, px. */
 const PLOT = { width: 620, height: 300, left: 60, right: 130, top: 20, bottom: 40 };
-const COLORS = ['#888', '#111', '#c60', '#06c', '#393', '#a3a', '#d22', '#777', '#bbb'];
+const COLORS = [
+  '#888',
+  '#111',
+  '#c60',
+  '#06c',
+  '#393',
+  '#a3a',
+  '#d22',
+  '#777',
+  '#bbb',
+  '#099',
+  '#960',
+  '#c69',
+];
 
 /** A plot of one figure of each policy over the storage sizes, which are evenly spaced. */
 function plot(

@@ -8,6 +8,7 @@ import {
 import type { Utility } from '../../../protocol/placement/utility.ts';
 import { SITE } from './forecasts.ts';
 import type { Replay } from './replay.ts';
+import { isSlice } from './slices.ts';
 
 /** Time for which the daemon collects requests before it looks at them, s. */
 const BATCH_S = 0.1;
@@ -30,7 +31,8 @@ export class ReplayedSequences {
   requested(pop: number, client: number, file: number): void {
     const replay = this.#replay;
     const batch = this.#batches[pop]!;
-    const isCold = !replay.has(pop, file) || this.#pops[pop]?.copies.get(file) !== undefined;
+    const isLacking = !replay.has(pop, file) || this.#pops[pop]?.copies.get(file) !== undefined;
+    const isCold = isLacking && !isSlice(replay.trace, file);
     if (batch.push({ site: SITE, client, file, isCold }) > 1) return;
     replay.schedule(replay.now + BATCH_S, () => {
       const { likely, questions } = this.#sequencesAt(pop).requested(batch.splice(0), replay.now);

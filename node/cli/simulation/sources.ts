@@ -4,6 +4,7 @@ import {
   fetchMs,
   peerSource,
   sourceOfMiss,
+  transferMs,
 } from '../../../protocol/placement/miss-cost.ts';
 import { rankParents, throughParent, whyParent } from '../../../protocol/placement/parents.ts';
 import { SIZES_MAX } from '../../../protocol/placement/size-guesses.ts';
@@ -11,6 +12,8 @@ import { SimulatedCache } from './cache.ts';
 import { LeastRecentlyUsed } from './eviction-order.ts';
 import type { Layout } from './layout.ts';
 import { OriginWindows } from './origin-windows.ts';
+import { isSlice, isSlicedFile } from './slices.ts';
+import type { Trace } from './trace.ts';
 
 /** Mean time until a PoP tells its peers what it has stored, ms: half the interval of its catalogue. */
 const ANNOUNCE_MS = 100;
@@ -27,8 +30,11 @@ export interface SourcesOptions extends Layout {
   readonly lifetimeS?: number;
 }
 
-/** Where a PoP turns for what it lacks: to the origin, to one cache beside the origin, or to the other PoPs first. */
-export type SimulatedUpstream = 'origin' | 'shield' | 'peers';
+/**
+ * Where a PoP turns for what it lacks: to the origin, to one cache beside the origin, first to the PoPs that store it, or
+ * also to a parent.
+ */
+export type SimulatedUpstream = 'origin' | 'shield' | 'holders' | 'peers';
 
 /** What a PoP asks for. Times are in seconds. */
 export interface Need {
@@ -39,6 +45,10 @@ export interface Need {
   readonly at: number;
   /** Whether no client waits, so that the origin is spared whatever that takes. */
   readonly prefersPeers: boolean;
+  /** Bytes of earlier pieces that the same request lacks. With reading ahead, all arrive like one body. */
+  readonly queued?: number;
+  /** The PoP to which the origin is sending the whole range, because the head was missing too. */
+  readonly via?: number | undefined;
 }
 
 /** How a PoP gets a response. */
@@ -46,6 +56,8 @@ export interface SimulatedDelivery {
   /** Time to the last byte. */
   readonly ms: number;
   readonly asksOrigin: boolean;
+  /** The PoP that asks the origin, unless a shield does. */
+  readonly via?: number | undefined;
   /** Whether the bytes pass another cache. */
   readonly isFromCache: boolean;
   /** When the response expires, s. */
@@ -60,6 +72,7 @@ interface Neighbor {
 /** The ways of a miss, with the daemon's own costs and choices. */
 export class Sources {
   readonly #options: SourcesOptions;
+  readonly #trace: Trace;
   readonly #upstream: SimulatedUpstream;
   readonly #origins: readonly FetchSource[];
   /** The peers of each PoP, nearest first. */
@@ -77,12 +90,14 @@ export class Sources {
   constructor(
     options: SourcesOptions,
     upstream: SimulatedUpstream,
-    sizes: Float64Array,
+    trace: Trace,
     caches: readonly SimulatedCache[],
   ) {
     const { originMs, thinkMs, distances, fetchRate, originPrice = 0, storage } = options;
     const byteMs = 1000 / fetchRate;
+    const { sizes } = trace;
     this.#options = options;
+    this.#trace = trace;
     this.#upstream = upstream;
     this.#origins = originMs.map((firstByteMs) => ({
       kind: 'origin',
@@ -127,21 +142,36 @@ export class Sources {
 
   fetch(need: Need): SimulatedDelivery {
     if (this.#shield) return this.#throughShield(need, this.#shield);
-    return this.#upstream === 'peers' ? this.#amongPeers(need) : this.fromOrigin(need);
+    return this.#upstream === 'origin' ? this.fromOrigin(need) : this.#amongPeers(need);
   }
 
   /** Asks the origin, whatever other caches have. */
-  fromOrigin({ pop, resource, size, at }: Need): SimulatedDelivery {
+  fromOrigin({ pop, resource, size, at, queued = 0 }: Need): SimulatedDelivery {
     this.#fetchedBy[resource] = pop;
-    const expiresAt = at + (this.#options.lifetimeS ?? Number.POSITIVE_INFINITY);
-    const ms = this.#windows.fetch(pop, this.origin(pop), size, at);
-    return { ms, asksOrigin: true, isFromCache: false, expiresAt };
+    // A slice lives as long as its head.
+    const lifetimeS = isSlice(this.#trace, resource) ? undefined : this.#options.lifetimeS;
+    const ms = this.#windows.fetch(pop, this.origin(pop), queued + size, at, queued > 0);
+    return {
+      ms,
+      asksOrigin: true,
+      via: pop,
+      isFromCache: false,
+      expiresAt: at + (lifetimeS ?? Number.POSITIVE_INFINITY),
+    };
+  }
+
+  /** Asks the origin through a parent, which may be the PoP itself. */
+  #through(parent: number, need: Need): SimulatedDelivery {
+    const fetched = this.fromOrigin({ ...need, pop: parent });
+    if (parent === need.pop) return fetched;
+    return { ...fetched, ms: this.#peer(need.pop, parent).firstByteMs + fetched.ms, isFromCache: true };
   }
 
   /** Returns the parent of a miss, if it has one. */
   #parentOf({ pop, resource }: Need, isForced: boolean, sizes: readonly number[]): number | undefined {
     const origin = this.origin(pop);
-    const first = this.#rankings[resource % RANKINGS]!.find((other) => {
+    const file = this.#trace.slices?.fileOf[resource] ?? resource;
+    const first = this.#rankings[file % RANKINGS]!.find((other) => {
       if (isForced || other === pop) return true;
       const peer = this.#peer(pop, other);
       const through = throughParent(peer, origin, origin.firstByteMs - this.origin(other).firstByteMs);
@@ -158,7 +188,7 @@ export class Sources {
   #throughShield(need: Need, shield: SimulatedCache): SimulatedDelivery {
     const { pop, resource, at } = need;
     const { firstByteMs, roundTripMs } = this.origin(pop);
-    const direct = { ...this.fromOrigin(need), isFromCache: true };
+    const direct = { ...this.fromOrigin(need), via: undefined, isFromCache: true };
     if (shield.has(resource) && at < shield.expiresAt(resource)) {
       shield.order.used(resource);
       return { ...direct, ms: direct.ms - (firstByteMs - roundTripMs), asksOrigin: false };
@@ -169,12 +199,17 @@ export class Sources {
   }
 
   #amongPeers(need: Need): SimulatedDelivery {
-    const { pop, resource, size, at } = need;
-    const { shield = 'auto' } = this.#options;
+    const { pop, resource, size, at, queued = 0, via } = need;
+    if (via !== undefined) return this.#through(via, need);
+    const shield = this.#upstream === 'holders' ? 'off' : (this.#options.shield ?? 'auto');
+    const file = this.#trace.slices?.fileOf[resource] ?? resource;
+    const isPiece = size > 0 && isSlicedFile(this.#trace, file);
+    // Choose the source of a piece for its whole file, because a distant peer only pays for a long body.
+    const fileSize = isPiece ? this.#trace.slices!.fileSizes[file]! : size;
     const origin = this.origin(pop);
     const prefersPeers = need.prefersPeers || shield === 'home';
     const isWorthAsking = ({ source }: Neighbor) =>
-      prefersPeers || sourceOfMiss(source, origin, size) === source;
+      prefersPeers || sourceOfMiss(source, origin, fileSize) === source;
     const fetchers = this.#neighbors[pop]!.filter(
       ({ cache }) => (cache.has(resource) || cache.ordered.has(resource)) && at < cache.expiresAt(resource),
     );
@@ -187,10 +222,18 @@ export class Sources {
       isFromCache: true,
       expiresAt: cache.expiresAt(resource),
     });
-    if (holder && isWorthAsking(holder)) return fromPeer(holder, fetchMs(holder.source, size));
+    if (holder && isWorthAsking(holder)) {
+      const { source } = holder;
+      // Each slice travels in one reply, on the connection that stays warm.
+      return fromPeer(
+        holder,
+        isPiece ? source.firstByteMs + transferMs(source, queued + size) : fetchMs(source, size),
+      );
+    }
     const isDirect = shield === 'off' || (size === 0 && !need.prefersPeers);
-    const parent = isDirect ? undefined : this.#parentOf(need, prefersPeers, holder ? [size] : this.#sizes);
-    if (size > 0 && this.#sizes.push(size) > SIZES_MAX) this.#sizes.shift();
+    const sizes = holder || file !== resource ? [fileSize] : this.#sizes;
+    const parent = isDirect ? undefined : this.#parentOf(need, prefersPeers, sizes);
+    if (size > 0 && file === resource && this.#sizes.push(fileSize) > SIZES_MAX) this.#sizes.shift();
     const { firstByteMs, byteMs } = this.#peer(pop, parent ?? pop);
     // A parent shares what it is fetching for a child. The copy that it keeps afterwards is not simulated.
     const isFetching = !holder && this.#fetchedBy[resource] === (parent ?? pop);
@@ -198,10 +241,8 @@ export class Sources {
     if (shared) {
       const arrivalMs =
         1000 * (shared.cache.readyAt(resource) - at) - (parent === undefined ? shared.source.firstByteMs : 0);
-      return fromPeer(shared, Math.max(firstByteMs + size * byteMs, arrivalMs));
+      return fromPeer(shared, Math.max(firstByteMs + (queued + size) * byteMs, arrivalMs));
     }
-    if (parent === undefined) return this.fromOrigin(need);
-    const fetched = this.fromOrigin({ ...need, pop: parent });
-    return { ...fetched, ms: firstByteMs + fetched.ms, isFromCache: true };
+    return this.#through(parent ?? pop, need);
   }
 }

@@ -1,5 +1,8 @@
 import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
 import { kindOfPath } from '../../../protocol/demand/summary.ts';
+import { hasFileTrait, isMediaKind } from '../../../protocol/sites/file-types.ts';
+import type { LoggedRange } from '../../ingest/logs/formats/range.ts';
+import { COMPLETE, placeRanges, type Ranges, sharedFloats, UNPLACED } from './ranges.ts';
 
 /** A request that another cache logged. */
 export interface LoggedRequest {
@@ -10,6 +13,8 @@ export interface LoggedRequest {
   /** `host/path?query`. */
   readonly key: string;
   readonly bytes: number;
+  /** Set for a 206. It is empty if the log does not tell the position. */
+  readonly range?: Partial<LoggedRange> | undefined;
   /** Key of the page or style sheet that embeds the resource, if the log tells. */
   readonly referrer?: string | undefined;
 }
@@ -20,6 +25,17 @@ export interface PublishedName {
   readonly resource: number;
   readonly index: string;
   readonly predecessor?: number | undefined;
+}
+
+/** The slices of a trace. They are the resources after its files; see `slices.ts`. */
+export interface TraceSlices {
+  /** Size of each file, bytes. */
+  readonly fileSizes: Float64Array;
+  /** For each file and one more, the number of its first slice. A file in one piece has that of the next file. */
+  readonly first: Uint32Array;
+  /** For each resource, its file, and its offset in that. */
+  readonly fileOf: Uint32Array;
+  readonly offsets: Float64Array;
 }
 
 /** Requests in order of time, in columns that threads share. Resources and client networks are numbered. */
@@ -34,11 +50,17 @@ export interface Trace {
   /** PoP that receives the request. */
   readonly pop: Uint16Array;
   readonly pops: number;
-  /** Size of each resource, bytes: the largest response in the log. */
+  /** Size of each resource, bytes. That of a file is the largest that the log shows. */
   readonly sizes: Float64Array;
   /** Kind of each resource, an index in `KINDS`. */
   readonly kinds?: Uint8Array;
-  /** Bytes served: the sum of the sizes over all requests. */
+  /** For each file: 1 if its first request was for a range, and 1 if clients can play it while it arrives. */
+  readonly beginsWithRange?: Uint8Array;
+  readonly isPlayed?: Uint8Array;
+  /** What each request for a file has received; those for slices have no place here. By default, all of the file. */
+  readonly ranges?: Ranges;
+  readonly slices?: TraceSlices;
+  /** Bytes served: the size of the file for each complete response, and that of each range. */
   readonly bytes: number;
   /** The new files of indexes, in order of time. */
   readonly published?: readonly PublishedName[];
@@ -56,6 +78,10 @@ function networkOf(client: string): string {
   if (/^\d+\.\d+\.\d+\.\d+$/.test(client)) return client.slice(0, client.lastIndexOf('.'));
   return client.includes(':') ? client.split(':').slice(0, 3).join(':') : client;
 }
+
+/** A player needs all of a playlist or a segment, but only the start of other audio and video. */
+const isPlayedFile = (key: string): boolean =>
+  isMediaKind(kindOfPath(key)) && !hasFileTrait(key, 'manifest') && !hasFileTrait(key, 'streamed');
 
 /** Numbers texts in the order in which they first appear. */
 class Numbering {
@@ -90,9 +116,13 @@ export class TraceBuilder {
   #client = new Uint32Array(1024);
   #resource = new Uint32Array(1024);
   #referrer = new Int32Array(1024);
+  #start = new Float64Array(1024);
+  #bytes = new Float64Array(1024);
   #hasReferrers = false;
   #sizes = new Float64Array(1024);
   #length = 0;
+  /** Number of ranges whose position the log does not tell. */
+  unplaced = 0;
 
   get requests(): number {
     return this.#length;
@@ -103,13 +133,15 @@ export class TraceBuilder {
     return this.#resources.texts;
   }
 
-  add({ at, client, key, bytes, referrer }: LoggedRequest): void {
+  add({ at, client, key, bytes, range, referrer }: LoggedRequest): void {
     const index = this.#length;
     if (index === this.#at.length) {
       this.#at = grown(this.#at, new Float64Array(2 * index));
       this.#client = grown(this.#client, new Uint32Array(2 * index));
       this.#resource = grown(this.#resource, new Uint32Array(2 * index));
       this.#referrer = grown(this.#referrer, new Int32Array(2 * index));
+      this.#start = grown(this.#start, new Float64Array(2 * index));
+      this.#bytes = grown(this.#bytes, new Float64Array(2 * index));
     }
     const resource = this.#resources.numberOf(key);
     if (resource === this.#sizes.length) this.#sizes = grown(this.#sizes, new Float64Array(2 * resource));
@@ -119,7 +151,10 @@ export class TraceBuilder {
     const page = referrer === undefined ? undefined : this.#resources.find(referrer);
     this.#referrer[index] = page ?? -1;
     this.#hasReferrers ||= page !== undefined;
-    this.#sizes[resource] = Math.max(this.#sizes[resource] ?? 0, bytes);
+    this.#start[index] = range ? (range.start ?? UNPLACED) : COMPLETE;
+    this.#bytes[index] = bytes;
+    if (this.#start[index] === UNPLACED) this.unplaced += 1;
+    this.#sizes[resource] = Math.max(this.#sizes[resource] ?? 0, range ? (range.size ?? 0) : bytes);
     this.#length = index + 1;
   }
 
@@ -130,31 +165,66 @@ export class TraceBuilder {
    */
   finish(pops: number, labelOf: LabelOf, placed: ReadonlyMap<string, number> = new Map()): Trace {
     const order = this.#orderOfTime();
-    const at = new Float64Array(new SharedArrayBuffer(8 * order.length));
+    const at = sharedFloats(order.length);
     const client = new Uint32Array(new SharedArrayBuffer(4 * order.length));
     const resource = new Uint32Array(new SharedArrayBuffer(4 * order.length));
     const pop = new Uint16Array(new SharedArrayBuffer(2 * order.length));
     const popOfClient = this.#placeClients(pops, labelOf, placed);
     const networks = Uint32Array.from(this.#clients.texts, (name) => hash32(networkOf(name)));
-    let bytes = 0;
     order.forEach((from, to) => {
       const number = this.#client[from] ?? 0;
       at[to] = this.#at[from] ?? 0;
       client[to] = networks[number] ?? 0;
       resource[to] = this.#resource[from] ?? 0;
       pop[to] = popOfClient[number] ?? 0;
-      bytes += this.#sizes[resource[to] ?? 0] ?? 0;
     });
-    const sizes = new Float64Array(new SharedArrayBuffer(8 * this.#resources.size));
+    const sizes = sharedFloats(this.#resources.size);
     sizes.set(this.#sizes.subarray(0, sizes.length));
     const kinds = Uint8Array.from(this.keys, kindOfPath);
-    const trace = { requests: order.length, at, client, resource, pop, pops, sizes, kinds, bytes };
+    const isPlayed = Uint8Array.from(this.keys, (key) => Number(isPlayedFile(key)));
+    const read = this.#read(order, sizes);
+    const trace = {
+      requests: order.length,
+      at,
+      client,
+      resource,
+      pop,
+      pops,
+      sizes,
+      kinds,
+      isPlayed,
+      ...read,
+    };
     if (!this.#hasReferrers) return trace;
     const referrer = new Int32Array(new SharedArrayBuffer(4 * order.length));
     order.forEach((from, to) => {
       referrer[to] = this.#referrer[from] ?? -1;
     });
     return { ...trace, referrer };
+  }
+
+  /** Returns what the requests have received, and completes the `sizes` of the files. */
+  #read(
+    order: Uint32Array,
+    sizes: Float64Array,
+  ): Required<Pick<Trace, 'ranges' | 'beginsWithRange' | 'bytes'>> {
+    const logged = {
+      at: this.#at,
+      client: this.#client,
+      file: this.#resource,
+      start: this.#start,
+      bytes: this.#bytes,
+    };
+    const ranges = placeRanges(logged, order, sizes);
+    const beginsWithRange = new Uint8Array(sizes.length);
+    let bytes = 0;
+    for (let index = order.length - 1; index >= 0; index -= 1) {
+      const from = order[index]!;
+      const [file, isRange] = [this.#resource[from]!, this.#start[from] !== COMPLETE];
+      beginsWithRange[file] = Number(isRange);
+      bytes += isRange ? this.#bytes[from]! : sizes[file]!;
+    }
+    return { ranges, beginsWithRange, bytes };
   }
 
   /** Indices of the requests in order of time. Logs are written when a response ends, so they are nearly sorted. */

@@ -5,6 +5,7 @@ import { WITHOUT_FORECASTS } from './foresight.ts';
 import { bestThresholds, Oracle, PopularityPush, REACTIVE_POLICIES, ThresholdPush } from './policies.ts';
 import { PresagePolicy } from './presage.ts';
 import { type Policy, type PolicyOutcome, Replay, type ReplayOptions } from './replay.ts';
+import { downloadBytesMaxFor, withSlices } from './slices.ts';
 import type { Trace } from './trace.ts';
 
 /** Input of a replay thread. */
@@ -24,10 +25,11 @@ export class ReplayWorker {
   }
 
   replay(storage: number, policies: readonly string[]): PolicyOutcome[] {
-    const { trace, options, progress } = this.#task;
+    const { options, progress } = this.#task;
+    const trace = withSlices(this.#task.trace, downloadBytesMaxFor(storage * (options.scale ?? 1)));
     const outcomes: PolicyOutcome[] = [];
     for (const name of policies) {
-      const policy = this.#create(name, outcomes.at(-1)?.prefetchedBytes ?? 0);
+      const policy = createPolicy(name, trace, outcomes.at(-1)?.prefetchedBytes ?? 0);
       const outcome = new Replay(trace, { ...options, storage }, policy).run((share) => {
         progress[0] = (outcomes.length + share) / policies.length;
       });
@@ -35,26 +37,25 @@ export class ReplayWorker {
     }
     return outcomes;
   }
+}
 
-  /** `budget`: bytes that `threshold-push` may replicate. */
-  #create(name: string, budget: number): Policy {
-    const { trace } = this.#task;
-    switch (name) {
-      case 'popularity-push':
-        return new PopularityPush();
-      case 'presage':
-        return new PresagePolicy();
-      case WITHOUT_FORECASTS:
-        return new PresagePolicy({ hasForecasts: false });
-      case 'threshold-push':
-        return new ThresholdPush(trace, bestThresholds(trace, budget).limited);
-      case 'oracle':
-        return new Oracle(trace);
-      default: {
-        const reactive = REACTIVE_POLICIES.find((policy) => policy.name === name);
-        if (!reactive) throw new Error(`no policy is called ${name}`);
-        return reactive;
-      }
+/** `budget`: bytes that `threshold-push` may replicate. */
+function createPolicy(name: string, trace: Trace, budget: number): Policy {
+  switch (name) {
+    case 'popularity-push':
+      return new PopularityPush();
+    case 'presage':
+      return new PresagePolicy();
+    case WITHOUT_FORECASTS:
+      return new PresagePolicy({ hasForecasts: false });
+    case 'threshold-push':
+      return new ThresholdPush(trace, bestThresholds(trace, budget).limited);
+    case 'oracle':
+      return new Oracle(trace);
+    default: {
+      const reactive = REACTIVE_POLICIES.find((policy) => policy.name === name);
+      if (!reactive) throw new Error(`no policy is called ${name}`);
+      return reactive;
     }
   }
 }

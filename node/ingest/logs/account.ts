@@ -8,9 +8,8 @@ const REASONS = {
   shield: 'sent by another cache of the same CDN',
   bypass: 'bypassed the cache; --include-bypassed counts them',
   method: 'not GET',
-  range: 'ranges (206)',
   'not-modified': 'not modified (304)',
-  status: 'another status than 200, or none',
+  status: 'another status than 200 or 206, or none',
   empty: 'no body, or no size',
 } as const;
 export type Omission = keyof typeof REASONS;

@@ -48,7 +48,7 @@ function zipf(random: Random): () => number {
  * Returns the times that the PoPs have measured, as an operator would give them to `--pops`. They depend on the machine.
  * The later a first byte comes, the more small files a PoP keeps, and so the more hits it has.
  */
-async function measuredLayout({ pops }: TestCluster): Promise<Layout> {
+export async function measuredLayout({ pops }: TestCluster): Promise<Layout> {
   const originMs: number[] = [];
   const distances: number[][] = [];
   for (const pop of pops) {
@@ -58,7 +58,7 @@ async function measuredLayout({ pops }: TestCluster): Promise<Layout> {
     const { peers } = await pop.rpc<{ peers: { pop: string; roundTripMs: number | null }[] }>('peers');
     distances.push(pops.map(({ ready }) => peers.find((peer) => peer.pop === ready.id)?.roundTripMs ?? 0));
   }
-  return { ...localLayout(POPS, Math.min(...originMs)), originMs, distances };
+  return { ...localLayout(pops.length, Math.min(...originMs)), originMs, distances };
 }
 
 /** Returns the prediction of `presage simulate` for these requests. */

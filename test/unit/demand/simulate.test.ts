@@ -196,7 +196,7 @@ test('simulate promises nothing for requests that bypassed the cache, and warns 
   const passed = join(directory, 'passed.log');
   const line = (status: number) =>
     `10.0.0.1 - - [01/Jan/2026:00:00:00 +0000] "GET / HTTP/1.1" ${status} 9 "-" "-" BYPASS\n`;
-  writeFileSync(passed, line(200).repeat(100) + line(206));
+  writeFileSync(passed, line(200).repeat(100) + line(304));
   const stored = join(directory, 'stored.log');
   writeFileSync(stored, line(200).replace('BYPASS', 'MISS'));
   expect(await run({ log: [passed, stored], json: false })).toContain(
@@ -207,7 +207,42 @@ test('simulate promises nothing for requests that bypassed the cache, and warns 
   );
   expect((await run({ log: [passed], includeBypassed: true, json: false })).split('\n', 3)).toEqual([
     'Read 101 lines, and used 100, from 1 client in 1 network.',
-    'Left out 1 line for 9 B: ranges (206).',
+    'Left out 1 line for 9 B: not modified (304).',
     expect.stringContaining('If that is a load balancer'),
   ]);
+});
+
+/** Writes a table with these rows, and returns it as the option `log`. */
+function tableOf(name: string, rows: readonly string[]): { log: string[] } {
+  writeFileSync(join(directory, name), ['time,client,url,status,bytes,range', ...rows].join('\n'));
+  return { log: [join(directory, name)] };
+}
+
+test('simulate replays ranges, reports the wait for the start, and says what it assumes', async () => {
+  const rows = ['bytes=0-', 'bytes=0-', ''].map(
+    (range, n) => `${1.7e9 + 60 * n},10.0.0.1,/a.mp4,206,3000000,${range}`,
+  );
+  const text = await run({ ...tableOf('ranges.csv', rows), json: false });
+  expect(text).toMatch(
+    /used 3,.*no Range or Content-Range for 1 response.*would start after.*1 resource of 5.72 MiB.*start ms/s,
+  );
+});
+
+test('simulate says that parents bring the gain if no URL repeats', async () => {
+  const rows = Array.from({ length: 200 }, (_, n) => `${1.7e9 + n},10.0.${n}.1,/${n}.zip,200,500000,`);
+  expect(await run({ ...tableOf('unique.csv', rows), json: false })).toMatch(
+    /wait ([1-9]\d) % less.*a parent saves \1 %, .* store 0 %, .* eviction 0 %/,
+  );
+});
+
+test('simulate keeps the file of a daily peak fresh on a forecast', async () => {
+  const rows = Array.from({ length: 1_000 }, (_, n) => {
+    const [day, reader] = [Math.floor(n / 200), n % 200];
+    return `${1.7e9 + 86_400 * day + 9 * reader},10.0.${reader}.1,/menu.pdf,200,50000,`;
+  });
+  const text = await run({ ...tableOf('menu.csv', rows), pops: '1', lifetime: '1h' });
+  const { policies } = JSON.parse(text) as { policies: ReplayOutcome[] };
+  const hits = Object.fromEntries(policies.map(({ policy, hitRatio }) => [policy, hitRatio]));
+  // The cycle is known after three days.
+  expect(hits).toMatchObject({ 'no-forecasts': 0.995, presage: 0.997 });
 });

@@ -9,6 +9,7 @@ import {
   splitRequestLine,
   toLogEntry,
 } from './entry.ts';
+import { loggedRangeIn } from './range.ts';
 import { parseTime } from './time.ts';
 
 /**
@@ -48,6 +49,7 @@ export function parseCombined(line: string, defaultHost: string): LogEntry | str
       status: countOf(tail[1]),
       bytes: countOf(tail[2]),
       referer: tail[3] && unescaped(tail[3]),
+      range: tail[1] === '206' ? loggedRangeIn(tail[4]) : undefined,
     },
     defaultHost,
   );

@@ -1,6 +1,7 @@
 import { isIP } from 'node:net';
 import { addressBytes, isPrivateAddress } from '../../../../protocol/core/networks.ts';
 import { escapeText } from '../../../../protocol/sites/key.ts';
+import type { LoggedRange } from './range.ts';
 
 /** One request in an access log. */
 export interface LogEntry {
@@ -19,6 +20,8 @@ export interface LogEntry {
   /** Size of the response body; 0 if it was not logged. */
   readonly bytes: number;
   readonly referer?: string;
+  /** Only for status 206, and if it was logged. */
+  readonly range?: LoggedRange;
   /** Set if the log says that the request bypassed the cache, or that it came from another cache of the same CDN. */
   readonly route?: 'bypass' | 'shield';
   /** The cache result, if its meaning is unknown. */
@@ -74,6 +77,7 @@ export interface RawLogEntry {
   readonly status: number;
   readonly bytes: number;
   readonly referer?: string | undefined;
+  readonly range?: LoggedRange | undefined;
   readonly route?: LogEntry['route'];
 }
 
@@ -102,11 +106,12 @@ export function toLogEntry(raw: RawLogEntry, defaultHost: string): LogEntry | st
   if (!Number.isSafeInteger(bytes) || bytes < 0) return 'no valid size';
   host = hostOf(host === '' || host === '-' ? defaultHost : host);
   if (host !== '' && !HOST.test(host)) return 'no valid host name';
-  const { referer, route } = raw;
+  const { referer, route, range } = raw;
   const hasReferer =
     referer !== undefined && referer !== '' && referer !== '-' && referer.length <= URL_LENGTH_MAX;
   const entry = { at: Math.round(at), client, method, url, host, status, bytes, ...(route && { route }) };
-  return hasReferer ? { ...entry, referer } : entry;
+  const placed = range && status === 206 ? { ...entry, range } : entry;
+  return hasReferer ? { ...placed, referer } : placed;
 }
 
 /** Lower case, without port and final dot. */

@@ -16,10 +16,12 @@ const PREFERRED: ReadonlyMap<string, string> = new Map(
     bytes: 'body_bytes_sent',
     referer: 'referer',
     cache: 'cache',
+    range: 'range',
+    contentRange: 'content_range',
   }),
 );
 /** Writers of JSON omit these if they are empty. */
-const OPTIONAL = new Set(['args', 'referer', 'cache']);
+const OPTIONAL = new Set(['args', 'referer', 'cache', 'range', 'content_range']);
 
 /** The preferred names, by the names in a log. */
 export type FieldMapping = ReadonlyMap<string, string>;

@@ -10,6 +10,7 @@ import {
   splitRequestLine,
   toLogEntry,
 } from './entry.ts';
+import { loggedRangeOf } from './range.ts';
 import { parseTime } from './time.ts';
 
 export type LogRow = Readonly<Record<string, unknown>>;
@@ -57,6 +58,11 @@ const NAMES = {
   referer: names(`referer referrer http_referer http_referrer http.request.referrer request.headers.Referer.0
     request.headers.referer request_Referer ClientRequestReferer httpRequest.referer cs(referer) cs(Referer)
     request_referer properties.referer`),
+  range: names(`range http_range request.headers.Range.0 request.headers.range request_Range request_range
+    RequestHeaders.range cs(range) sc-range-start`),
+  contentRange:
+    names(`content_range sent_http_content_range resp_headers.Content-Range.0 response.headers.content-range
+    downstream_Content-Range ResponseHeaders.content-range sc(content-range)`),
   cache: names(
     'cache upstream_cache_status cache_status CacheCacheStatus response_state properties.cacheStatus',
   ),
@@ -136,6 +142,7 @@ export function entryOfRow(row: LogRow, defaultHost: string): LogEntry | string 
   const at = parseTime(time);
   if (time !== '' && Number.isNaN(at))
     return `no valid time: ${time.slice(0, 48)}; expected ISO 8601, such as 2015-05-17T10:05:03Z, or Unix time`;
+  const status = countOf(pick(row, 'status'));
   const entry = toLogEntry(
     {
       at,
@@ -143,9 +150,10 @@ export function entryOfRow(row: LogRow, defaultHost: string): LogEntry | string 
       method: pick(row, 'method') ?? request?.method ?? bareMethod ?? 'GET',
       target,
       host,
-      status: countOf(pick(row, 'status')),
+      status,
       bytes: countOf(pick(row, 'bytes')),
       referer: pick(row, 'referer'),
+      range: status === 206 ? loggedRangeOf(pick(row, 'range'), pick(row, 'contentRange')) : undefined,
       route: isFalse(row, 'isEdge') ? 'shield' : isFalse(row, 'isCacheable') ? 'bypass' : routeOf(result),
     },
     defaultHost,

@@ -14,10 +14,13 @@ import { parseW3c, parseW3cHeader } from './w3c.ts';
 const BUNNY_LINE = /^[A-Z_-]*\|\d{3}\|\d{13}\|/;
 const parseBunny = templateParser('$cache|$status|$msec|$bytes_sent|$zone|$remote_addr|$http_referer|$url|');
 const LANCACHE_LINE = /^\[[^\]\s]*\] \S+ \/ /;
-const parseLanCache = templateParser(
+const LANCACHE =
   '[$cacheidentifier] $remote_addr / $http_x_forwarded_for - $remote_user [$time_local] "$request" $status ' +
-    '$body_bytes_sent "$http_referer" "$http_user_agent" "$upstream_cache_status" "$host"',
-);
+  '$body_bytes_sent "$http_referer" "$http_user_agent" "$upstream_cache_status" "$host"';
+const parseLanCacheWhole = templateParser(LANCACHE);
+const parseLanCacheRange = templateParser(`${LANCACHE} "$http_range"`);
+const parseLanCache: Parse = (line, host) =>
+  (line.includes(' "bytes=') ? parseLanCacheRange : parseLanCacheWhole)(line, host);
 /** Nginx Proxy Manager has one format for proxy hosts, and a shorter one for redirections. */
 const PROXY_MANAGER_LINE = /^\[[^\]]{26}\] [^"]+"[^"]*" \[Client /;
 const proxyManagerParser = (upstream: string): Parse =>

@@ -17,6 +17,7 @@ const SHAPES: readonly (readonly [name: RegExp, value: RegExp])[] = [
   [/^(?:http_host|host|server_name)$/, /[\w.:-]+(?=\/)/y],
   [/^remote_addr$/, /[\da-f.:]+(?=:\d+(?![\da-f.:]))/y],
   [/^(?:request_time|status|\w*bytes_sent)$/, /\d+(?:\.\d+)?/y],
+  [/_content_range$/, /bytes \d+-\d+\/[\d*]+/y],
   [/^uri$/, /[^?"\s|]*/y],
   [/^is_args$/, /\??/y],
 ];

@@ -1,0 +1,74 @@
+import { describe, expect, it } from 'vitest';
+import { ringLayout } from '../../../node/cli/simulation/layout.ts';
+import { REACTIVE_POLICIES } from '../../../node/cli/simulation/policies.ts';
+import { PresagePolicy } from '../../../node/cli/simulation/presage.ts';
+import { type Policy, Replay } from '../../../node/cli/simulation/replay.ts';
+import { slicesOf, withSlices } from '../../../node/cli/simulation/slices.ts';
+import { TraceBuilder, topLevelDomain } from '../../../node/cli/simulation/trace.ts';
+import { DOWNLOAD_BYTES_MAX, SLICE_BYTES as MIB } from '../../../protocol/core/slices.ts';
+import { spread } from '../../bench/fleeting-loads.ts';
+import { mean } from '../../bench/statistics.ts';
+import { type Followers, followers, library } from '../../bench/video-loads.ts';
+
+const ROOMY = { storage: 1e13, bandwidth: 50 << 20 };
+const VIDEOS = 120;
+
+/** Returns the mean share of the start, of what followers skip, and of the whole file that the second PoP has before them. */
+function inPlace(load: Pick<Followers, 'size' | 'watched' | 'share'> & Partial<Followers>) {
+  const builder = new TraceBuilder();
+  for (const request of followers({ videos: VIDEOS, extension: 'mp4', ...load })) builder.add(request);
+  const files = builder.finish(
+    2,
+    topLevelDomain,
+    new Map([
+      ['p0', 0],
+      ['p1', 1],
+    ]),
+  );
+  const trace = withSlices(files, DOWNLOAD_BYTES_MAX);
+  const replay = new Replay(
+    trace,
+    { ...ringLayout(2), ...ROOMY },
+    new PresagePolicy({ hasForecasts: false }),
+  );
+  const held: number[][] = [];
+  for (let file = VIDEOS / 2; file < VIDEOS; file += 1)
+    replay.schedule(files.at[files.resource.indexOf(file)]! + 119, () =>
+      held.push(slicesOf(trace, file).map((slice) => Number(replay.has(1, slice)))),
+    );
+  replay.run();
+  const share = (from: number, to?: number) => mean(held.map((slices) => mean(slices.slice(from, to))));
+  return { start: share(0, 2), unwatched: share(load.watched / MIB), all: share(0) };
+}
+
+describe('A video that is watched at another PoP', () => {
+  it.each([
+    [12, 2],
+    [40, 2],
+    [12, 5],
+    [40, 20],
+  ])('sends its start ahead, and not what viewers skip: %i MiB, of which they watch %i', (size, watched) => {
+    const { start, unwatched } = inPlace({ size: size * MIB, watched: watched * MIB, share: 0.6 });
+    expect(start).toBeGreaterThan(0.9);
+    expect(unwatched).toBeLessThan(0.05);
+  });
+
+  it('travels whole if nearly all are watched to their end here too', () => {
+    expect(inPlace({ size: 12 * MIB, watched: 12 * MIB, share: 0.9 }).all).toBeGreaterThan(0.9);
+  });
+
+  it('leaves its rest to reading ahead at a chance at which a download travels whole', () => {
+    const load = { size: 12 * MIB, watched: 12 * MIB, share: 0.6 };
+    expect(inPlace(load).all).toBeLessThan(0.25);
+    expect(inPlace({ ...load, extension: 'zip' }).all).toBeGreaterThan(0.9);
+  });
+});
+
+it('bounds waiting and replicated bytes in a replay of a long library', () => {
+  const trace = withSlices(spread(library(6_000), 5), DOWNLOAD_BYTES_MAX);
+  const play = (policy: Policy) => new Replay(trace, { ...ringLayout(5), ...ROOMY }, policy).run();
+  const ours = play(new PresagePolicy({ hasForecasts: false }));
+  const theirs = play(REACTIVE_POLICIES.find(({ name }) => name === 'cooperative')!);
+  expect(ours.startMs!.mean / theirs.startMs!.mean).toBeLessThan(0.99);
+  expect(ours.prefetchedBytes / trace.bytes).toBeLessThan(0.03);
+});
