@@ -33,7 +33,7 @@ const DAILY: Readonly<Record<string, string>> = {
   rollback: 'Undo the last change',
   status: 'Show whether all is well, and what to do if not',
   dashboard: 'Show the whole cluster in a browser',
-  top: 'Show the URLs that fail, miss or cost most',
+  top: 'Show the URLs or clients that cost or fail most',
   tail: 'Follow requests as they happen',
   explain: 'Explain why a URL is or is not cached',
   purge: 'Remove content from all PoPs, by URL, surrogate key or prefix',

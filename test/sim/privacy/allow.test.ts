@@ -381,6 +381,7 @@ describe('A cluster with every feature', () => {
       'purge-log',
       'release-page',
       'replica',
+      'senders',
       'shield',
       'tail',
       'top',
