@@ -1,9 +1,12 @@
 import * as v from 'valibot';
 import { describe, expect, it } from 'vitest';
+import { explainRules } from '../../../node/admin/rpc/results/rules.ts';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { Clients } from '../../../node/http/admission/client.ts';
 import { bucketTable } from '../../../node/http/admission/rule-buckets.ts';
 import { type LimitTicket, RuleLimits } from '../../../node/http/admission/rule-limits.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import { featuresOf } from '../../../protocol/cluster/charter/features.ts';
 import { concurrency, rate, speed, volume } from '../../../protocol/cluster/charter/limits.ts';
 import type { Rule } from '../../../protocol/cluster/charter/rule.ts';
 import type { RegionId, SiteId } from '../../../protocol/core/ids.ts';
@@ -193,6 +196,18 @@ describe('The limits of rules', () => {
   ])('refuse wrong values (%#)', (schema, values) =>
     expect(values.filter((written) => v.is(schema, written))).toEqual([]),
   );
+
+  it('are explained, and are features of the charter', () => {
+    const keys = { speed: { limit: '2MiB/s', after: '10MiB' }, volume: '50GiB/d', concurrency: 4 };
+    const written = readSite({ id: 'www', hosts: ['*'], origin: 'http://origin.test', ...keys });
+    const site = { ...written, secret: new Uint8Array(32), accessKeys: [] };
+    const { verdict, facts } = explainRules(site, 'www.test', '/', {});
+    expect(verdict).toContain('slowed to its speed; answered with 429 above its volume or concurrency');
+    expect(Object.keys(facts)).toEqual(Object.keys(keys));
+    expect(featuresOf({ sites: [site] } as unknown as Charter)).toEqual(
+      expect.arrayContaining(['rules.speed', 'rules.volume', 'rules.concurrency']),
+    );
+  });
 
   it('name the key and an example in an error', () => {
     const site = { id: 'www', hosts: ['*'], origin: 'http://origin.test', rules: [{ speed: '8Mb/s' }] };

@@ -3,7 +3,6 @@ import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import { LIMIT_NAMES, type LimitName, type Scoped } from '../../../../protocol/cluster/charter/limits.ts';
 import { printDuration } from '../../../../protocol/core/durations.ts';
 import { addressBytes } from '../../../../protocol/core/networks.ts';
-import { printSize } from '../../../../protocol/core/sizes.ts';
 import {
   type Action,
   actionOf,
@@ -25,6 +24,7 @@ import { keyingOf } from '../../../../protocol/sites/keying.ts';
 import { inlineToml } from '../../../cluster/toml-issues.ts';
 import { systemClock } from '../../../platform/clock.ts';
 import { clientCountries } from '../../../platform/geoip.ts';
+import { bytes } from '../../../platform/terminal.ts';
 import { text } from './fields.ts';
 
 /** Parameters that describe a request for a URL. */
@@ -163,10 +163,10 @@ function limitFacts(limiters: Limiters, request: RuledRequest): Record<string, s
       `${rate.requests} in ${printDuration(rate.periodMs)} ${whose(rate)}, up to ${rate.burst} at once`,
     speed:
       speed &&
-      `${printSize(speed.bytesPerSecond)}/s for the responses ${whose(speed)}${speed.after ? `, after the first ${printSize(speed.after)}` : ''}`,
+      `${bytes(speed.bytesPerSecond)}/s for the responses ${whose(speed)}${speed.after ? `, after the first ${bytes(speed.after)}` : ''}`,
     volume:
       volume &&
-      `${printSize(volume.bytes)} in ${printDuration(volume.periodMs)} for the responses ${whose(volume)}`,
+      `${bytes(volume.bytes)} in ${printDuration(volume.periodMs)} for the responses ${whose(volume)}`,
     concurrency: concurrency && `${concurrency.responses} at once for the responses ${whose(concurrency)}`,
   };
   return Object.fromEntries(
