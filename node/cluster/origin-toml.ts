@@ -39,7 +39,9 @@ export function checkRoutes(site: RuledSite & Pick<Site, 'origin'>, where: strin
   }
 }
 
-function problemOf({ origin, originTls, originAuth }: Route): string | undefined {
+function problemOf({ origin, originTls, originAuth, nextAfter404 }: Route): string | undefined {
+  if (nextAfter404 && origin.length < 2)
+    return 'nextAfter404 needs several origins, as in origin = ["https://own.example.net", "https://mirror.example.com"]';
   if (originTls && !origin.some((url) => url.startsWith('https:')))
     return 'originTls has no effect, because no `origin` starts with https://';
   if (!originAuth) return undefined;
@@ -55,8 +57,23 @@ function problemOf({ origin, originTls, originAuth }: Route): string | undefined
   return undefined;
 }
 
-/** Returns a warning for each site that lets any client read with a secret of the PoPs. */
-export const secretWarnings = ({ sites }: Charter): string[] =>
+/** Returns a warning for each site whose secret may reach further than the operator thinks. */
+export const secretWarnings = ({ sites }: Charter): string[] => [
+  ...readerWarnings(sites),
+  ...sites.flatMap(searchWarnings),
+];
+
+function searchWarnings(site: Site): string[] {
+  const route = routesOf(site).find(({ nextAfter404, originAuth }) => nextAfter404 && originAuth?.secret);
+  if (!route) return [];
+  return [
+    `site ${site.id}: with \`nextAfter404\`, ${route.origin.slice(1).join(' and ')} gets the secret "${route.originAuth?.secret}" too. ` +
+      'If that server is not yours, give your own paths a rule with their `origin` and `originAuth`.',
+  ];
+}
+
+/** Names the sites that let any client read with a secret of the PoPs. */
+const readerWarnings = (sites: readonly Site[]): string[] =>
   sites.flatMap((site) => {
     const auth = routesOf(site).find(({ originAuth }) => originAuth?.secret && originAuth.kind !== 'header');
     const isGuarded = site.private || rulesOf(site).some((rule) => rule.from || rule.authorize);

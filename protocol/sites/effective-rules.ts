@@ -329,7 +329,11 @@ function combine(matching: readonly CompiledRule[]): EffectiveRules {
     limiters: limitersIn(matching),
     overruledBy,
     rewritten: undefined,
-    configHash: configHashOf(withoutSiteOrigin(settings, sources), overruledBy !== undefined),
+    configHash: configHashOf(
+      withoutSiteOrigin(settings, sources),
+      overruledBy !== undefined,
+      settings.nextAfter404 ? settings.origin : undefined,
+    ),
     showsAddress: matching.some((rule) =>
       Object.values(rule.settings.responseHeaders ?? {}).some(hasAddress),
     ),
@@ -364,12 +368,14 @@ function withoutSiteOrigin(settings: Settings, sources: readonly SettingSource[]
 }
 
 /** Stored replicas and signatures contain the result, so it must stay the same for the settings of a release. */
-function configHashOf(settings: Settings, isOverruled: boolean): string {
+function configHashOf(settings: Settings, isOverruled: boolean, searched?: readonly string[]): string {
   const parts = SETTING_NAMES.toSorted().flatMap((name) => {
     const part =
       settings[name] === undefined ? undefined : (SETTINGS[name] as Setting).configHash?.(settings[name]);
     return part === undefined ? [] : [[name, part]];
   });
+  // Origins that are searched have different files, so their order decides the response.
+  if (searched) parts.push(['nextAfter404', searched]);
   return parts.length === 0 && !isOverruled ? '' : digest([isOverruled, parts]);
 }
 

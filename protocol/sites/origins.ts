@@ -5,7 +5,7 @@ import { type RuledSite, rulesOf } from './effective-rules.ts';
 import { holds, listed, matches, type Pattern, patternOf } from './patterns.ts';
 
 /** A list of origins, and how a PoP reaches them. */
-export interface Route extends Pick<Settings, 'originHost' | 'originTls' | 'originAuth'> {
+export interface Route extends Pick<Settings, 'originHost' | 'originTls' | 'originAuth' | 'nextAfter404'> {
   /** Name of the rule with these settings. */
   readonly rule: string;
   readonly origin: readonly string[];
@@ -14,7 +14,9 @@ export interface Route extends Pick<Settings, 'originHost' | 'originTls' | 'orig
 /** Returns the route of a site, followed by those of the rules that change it. */
 export function routesOf(site: RuledSite & Pick<Site, 'origin' | 'originHost'>): [Route, ...Route[]] {
   const rules = rulesOf(site)
-    .filter((rule) => rule.origin || rule.originHost || rule.originTls || rule.originAuth)
+    .filter(
+      (rule) => rule.origin || rule.originHost || rule.originTls || rule.originAuth || rule.nextAfter404,
+    )
     .map((rule) => ({ rule: rule.name, ...settingsOf(rule) }));
   const isGeneral = ({ rule }: { rule: string }) => rule === SITE_RULE || rule === site.preset?.name;
   const first: Route = { rule: SITE_RULE, origin: [site.origin] };
@@ -28,15 +30,17 @@ export function routesOf(site: RuledSite & Pick<Site, 'origin' | 'originHost'>):
   return [{ ...general, rule: SITE_RULE }, ...others];
 }
 
-/** Returns the origins of a URL with these settings, in order of preference. */
-export const originsOf = (site: Pick<Site, 'origin'>, { origin }: Settings): readonly string[] =>
-  origin ?? [site.origin];
+/** Returns the origins of a URL that stand in for each other, in order of preference. Under `nextAfter404`, none does. */
+export const originsOf = (
+  site: Pick<Site, 'origin'>,
+  { origin, nextAfter404 }: Pick<Settings, 'origin' | 'nextAfter404'>,
+): readonly string[] => (nextAfter404 ? origin?.slice(0, 1) : origin) ?? [site.origin];
 
 const mainOrigins = new WeakMap<object, readonly string[]>();
 
 /** Returns the origins of the URLs for which no rule names others. Memoized. */
 export function mainOriginsOf(site: Parameters<typeof routesOf>[0]): readonly string[] {
-  const origins = mainOrigins.get(site) ?? routesOf(site)[0].origin;
+  const origins = mainOrigins.get(site) ?? originsOf(site, routesOf(site)[0]);
   mainOrigins.set(site, origins);
   return origins;
 }
@@ -47,6 +51,7 @@ function overlaid(base: Route, over: Settings & { rule: string }): Route {
     rule,
     origin,
     ...(originHost && { originHost }),
+    ...((over.nextAfter404 ?? base.nextAfter404) && { nextAfter404: true }),
     ...((base.originTls || originTls) && { originTls: { ...base.originTls, ...originTls } }),
     ...((base.originAuth || originAuth) && { originAuth: { ...base.originAuth, ...originAuth } }),
   };

@@ -111,6 +111,8 @@ const SETTING: Meanings<typeof SETTINGS> = {
   originTimeout:
     'Maximum time until an origin starts its response; by default `http.originTimeout` or `http.passTimeout`. Connecting has [its own limit](origin-traffic.md#connections-to-the-origin).',
   originAuth: '[Credentials](../guides/origins.md#origins-with-credentials) for the origin',
+  nextAfter404:
+    'Whether a `GET` or `HEAD` goes to [the next origin after a 404](../guides/origins.md#the-next-origin-after-a-404), and never after a failure',
   follow: 'Hosts to which Presage [follows redirects](../guides/origins.md#redirects)',
   fileHosts:
     'Hosts to which a Python or cargo index links, and whose [files the site serves itself](../guides/presets.md#pypiorg-and-cratesio), such as `["files.example.net"]`. A rule with `path` cannot set it.',

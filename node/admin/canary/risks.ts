@@ -9,7 +9,7 @@ import type { Rule } from '../../../protocol/cluster/charter/rule.ts';
 import { CONDITIONS } from '../../../protocol/cluster/charter/rule.ts';
 import { SETTING_NAMES, type SettingName } from '../../../protocol/cluster/charter/rule-settings.ts';
 import { rulesOf } from '../../../protocol/sites/effective-rules.ts';
-import { routesOf } from '../../../protocol/sites/origins.ts';
+import { originsOf, routesOf } from '../../../protocol/sites/origins.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { effectOf } from '../rehearsal/effect.ts';
 
@@ -45,6 +45,7 @@ const REHEARSED: ReadonlySet<SettingName> = new Set([
   'originTimeout',
   'originAuth',
   'follow',
+  'nextAfter404',
   'rewrite',
   'requestHeaders',
   'clientAddress',
@@ -91,12 +92,13 @@ export function assess(
       : [`further origins may fail too: a PoP lists only ${ORIGINS_MAX}, the worst first`];
   for (const site of after) {
     const known = old.ofId(site.id);
-    for (const { origin } of routesOf(site)) {
-      const failures = unreachable.filter((one) => origin.includes(one.origin));
+    for (const route of routesOf(site)) {
+      const failures = unreachable.filter((one) => route.origin.includes(one.origin));
+      const isFatal = originsOf(site, route).every((origin) => failures.some((one) => one.origin === origin));
       const lines = failures.map(
         (one) => `the origin ${one.origin} of ${site.id} accepts no connection (${one.reason})`,
       );
-      (known && failures.length === origin.length ? risks : warnings).push(...lines);
+      (known && isFatal ? risks : warnings).push(...lines);
     }
     if (shareOf(effect, site.id, 'redirect') >= REDIRECTS_SHARE)
       warnings.push(`most requests to ${site.id} would get a new redirect`);

@@ -3,7 +3,6 @@ import type { Settings } from '../../../protocol/cluster/charter/rule-settings.t
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { memoized } from '../../../protocol/core/memoized.ts';
 import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
-import { originsOf } from '../../../protocol/sites/origins.ts';
 import type { OriginRequest, OriginResponse } from './origin.ts';
 
 /** A server to which this PoP connects. */
@@ -41,7 +40,7 @@ const NO_SERVER: Server = { url: '' };
 
 export function routed(request: OriginRequest): Routed {
   const { site, host, path, settings = effectiveRulesOf(site, host, path).settings } = request;
-  return copyOf(request, settings, originsOf(site, settings));
+  return copyOf(request, settings, settings.origin ?? [site.origin]);
 }
 
 /**

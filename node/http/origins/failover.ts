@@ -11,6 +11,7 @@ import { discard } from './bodies.ts';
 import { wasUnsent } from './failures.ts';
 import type { OriginHealth } from './health.ts';
 import type { OriginResponse } from './origin.ts';
+import { search } from './search.ts';
 
 // Origin failover, like `proxy_next_upstream` with backup servers in nginx. Origins are tried in the order of their
 // list. Health checks are passive: each PoP learns from its own requests (`health.ts`).
@@ -23,6 +24,7 @@ import type { OriginResponse } from './origin.ts';
 // - Once an origin is known to hang, the repeatable requests that wait for it move on without waiting for their
 //   timeout.
 // - A range with If-Range prefers the origin that has sent that version, because validators may differ between origins.
+// - Origins that have different files are searched instead (`search.ts`).
 
 /** How much longer than usual a client waits if its request probes an origin that hung, real ms. */
 const PROBE_MS = 250;
@@ -49,7 +51,10 @@ export class Failover {
 
   readonly fetch: Send<Routed> = (request) => {
     const [first = '', second] = request.origins;
-    return second === undefined ? this.#watched(first, request) : this.#tryInTurn(request);
+    if (second === undefined) return this.#watched(first, request);
+    return request.settings.nextAfter404
+      ? search(request, (origin, sent) => this.#watched(origin, sent))
+      : this.#tryInTurn(request);
   };
 
   async #tryInTurn(request: Routed): Promise<OriginResponse> {

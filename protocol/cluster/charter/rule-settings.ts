@@ -254,6 +254,9 @@ export const SETTINGS = {
   concurrency: setting(concurrency, { isPerRequest: true }),
   fileHosts: setting<readonly string[]>(fileHosts, { configHash: sorted }),
   publicUrl: setting(publicUrl, { configHash: (url) => url }),
+  nextAfter404: setting(v.boolean('expected true or false, as in `nextAfter404 = true`'), {
+    belongsTo: 'origin',
+  }),
 };
 
 export type SettingName = keyof typeof SETTINGS;

@@ -1,0 +1,108 @@
+import { hash } from 'node:crypto';
+import { memoized } from '../../../protocol/core/memoized.ts';
+import { cacheControlOf, markPrivate } from '../semantics/cache-control.ts';
+import { formatDate, parseDate } from '../semantics/date.ts';
+import { type Fields, firstOf, linesOf, membersOf, withoutFields } from '../semantics/fields.ts';
+import { hasStrongValidator, parseTags } from '../semantics/validators.ts';
+import { isRepeatable, type Routed } from './attempt.ts';
+import { discard } from './bodies.ts';
+import type { OriginResponse } from './origin.ts';
+
+// The next origin after a 404 (`nextAfter404`). The origins then have different files, and an earlier one owns each name
+// that it has.
+//
+// A company lists its own packages before a public mirror. Its server is down, and a client asks for `billing-1.0.tgz`, which
+// a stranger has published too. Failover would store the stranger's code under the company's name. So only a 404 moves on.
+//
+// Two origins may have different files with the same ETag or date. So the entity tags of each later origin get its mark,
+// and conditions are translated back. A revalidation or a slice can then match only where its version came from, at
+// every PoP and without any memory.
+
+/** The end of a marked entity tag: `e` for the origin's own tag, or `d` for its Last-Modified, and the mark of the origin. */
+const MARKED = /^(W\/)?"(.*)-([ed])\.([\da-f]{12})"$/;
+const TAG_FIELDS = ['if-none-match', 'if-match', 'if-range'];
+/** Matches no version at any origin. */
+const NO_TAG = '"-e.000000000000"';
+
+const markOf = memoized((origin) => hash('sha256', origin).slice(0, 12));
+
+type SendTo = (origin: string, request: Routed) => Promise<OriginResponse>;
+
+/** Asks the origins in turn until one does not respond with 404. Any failure ends the search. */
+export async function search(request: Routed, send: SendTo): Promise<OriginResponse> {
+  const [first = ''] = request.origins;
+  const origins = originsFor(request);
+  const passed: Fields[] = [];
+  for (let index = 0; ; index += 1) {
+    const origin = origins[index] ?? first;
+    const mark = origin === first ? undefined : markOf(origin);
+    const response = await send(origin, { ...request, headers: conditionsFor(mark, request.headers) });
+    if (response.status !== 404 || index + 1 >= origins.length)
+      return mark === undefined ? response : { ...response, headers: after(passed, marked(mark, response)) };
+    passed.push(response.headers);
+    discard(response);
+  }
+}
+
+function originsFor(request: Routed): readonly string[] {
+  const { origins, fills, headers, signIn } = request;
+  // A write or a sign-in is meant for the operator's own server, not for a mirror behind it.
+  if (!isRepeatable(request) || signIn) return origins.slice(0, 1);
+  // Only a slice may skip origins. The If-Range of any other request may be a client's, which must not choose.
+  const version = fills === 'slice' ? firstOf(headers, 'if-range') : undefined;
+  if (version === undefined) return origins;
+  const mark = MARKED.exec(version)?.[4];
+  return mark === undefined
+    ? origins.slice(0, 1)
+    : [origins.find((origin) => markOf(origin) === mark) ?? origins[0] ?? ''];
+}
+
+/** Returns the request headers for the origin with this mark, or for the first. Only its own versions can match. */
+function conditionsFor(mark: string | undefined, headers: Fields): Fields {
+  const tagsIn = (name: string) => linesOf(headers, name).flatMap((line) => parseTags(line));
+  if (mark === undefined) {
+    // Drop the date of another origin's file, which could be later than that of this origin's own.
+    const isForeign = tagsIn('if-none-match').some((tag) => MARKED.test(tag));
+    return isForeign ? withoutFields(headers, 'if-modified-since') : headers;
+  }
+  const conditions = TAG_FIELDS.flatMap((name): Fields => {
+    const tags = tagsIn(name);
+    if (tags.length === 0) return [];
+    if (tags.includes('*')) return [[name, '*']];
+    const own = tags.map((tag) => MARKED.exec(tag)).filter((parts) => parts?.[4] === mark);
+    const [, weak = '', text = '', kind] = own[0] ?? [];
+    if (kind === 'e') return [[name, `${weak}"${text}"`]];
+    if (kind === 'd' && /^\d{1,12}$/.test(text))
+      return [[DATE_FIELDS[name] ?? name, formatDate(1000 * Number(text))]];
+    return name === 'if-none-match' ? [] : [[name, NO_TAG]];
+  });
+  return [...withoutFields(headers, ...TAG_FIELDS, 'if-modified-since'), ...conditions];
+}
+
+const DATE_FIELDS: Readonly<Record<string, string>> = {
+  'if-none-match': 'if-modified-since',
+  'if-match': 'if-unmodified-since',
+};
+
+/** Returns the headers of a response with its validator as a marked entity tag. */
+function marked(mark: string, { status, headers, receivedAt }: OriginResponse): Fields {
+  const own = firstOf(headers, 'etag');
+  const modified = parseDate(firstOf(headers, 'last-modified') ?? '', receivedAt);
+  if (own === undefined && (modified === undefined || status === 304)) return headers;
+  const [, weak = '', text] = /^(W\/)?"?(.*?)"?$/.exec(own ?? '') ?? [];
+  const tag =
+    own === undefined
+      ? `${hasStrongValidator(headers, receivedAt) ? '' : 'W/'}"${Math.floor((modified ?? 0) / 1000)}-d.${mark}"`
+      : `${weak}"${text}-e.${mark}"`;
+  return [...withoutFields(headers, 'etag'), ['etag', tag]];
+}
+
+/** An origin may hide a file from some clients behind a 404. What follows it is then only for the same clients. */
+function after(passed: readonly Fields[], headers: Fields): Fields {
+  const vary = membersOf(passed.flatMap((fields) => linesOf(fields, 'vary'))).filter(
+    (name) => !/^accept-encoding$/i.test(name),
+  );
+  const varied: Fields = vary.length > 0 ? [...headers, ['vary', vary.join(', ')]] : headers;
+  const isPersonal = passed.some((fields) => cacheControlOf(fields).directives.unqualified('private'));
+  return isPersonal ? markPrivate(varied) : varied;
+}

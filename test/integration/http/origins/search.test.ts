@@ -1,0 +1,106 @@
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { readSite } from '../../../../node/cluster/site-toml.ts';
+import { createOrigin } from '../../../../node/http/origins/client.ts';
+import type { OriginClient, OriginRequest } from '../../../../node/http/origins/origin.ts';
+import { firstOf } from '../../../../node/http/semantics/fields.ts';
+import { systemClock } from '../../../../node/platform/clock.ts';
+import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
+import { effectiveRulesOf } from '../../../../protocol/sites/effective-rules.ts';
+import { FileOrigin } from '../../../support/file-origin.ts';
+import { CountingMetrics, silentLog } from '../../../support/step-clock.ts';
+
+const MODIFIED = 'Mon, 05 Jan 2026 10:00:00 GMT';
+const siteOf = (keys: object) => readSite({ id: 'a', hosts: ['a.test'], ...keys }) as unknown as Site;
+
+describe('nextAfter404', () => {
+  let own: FileOrigin;
+  let mirror: FileOrigin;
+  let urls: string[];
+  let client: OriginClient;
+  beforeEach(async () => {
+    [own, mirror] = [new FileOrigin(), new FileOrigin()];
+    [own.fields, mirror.fields] = [{ etag: '"same"' }, { etag: '"same"' }];
+    urls = [await own.listen(), await mirror.listen()];
+    mirror.put('/a', Buffer.from('mirror'));
+    client = createOrigin({}, { clock: systemClock, log: silentLog, metrics: new CountingMetrics() });
+  });
+  afterEach(() => Promise.all([client.close(), own.close(), mirror.close()]));
+
+  async function get(headers: Record<string, string> = {}, more: Partial<OriginRequest> = {}) {
+    const site = siteOf({ origin: urls, nextAfter404: true });
+    const request = { site, method: 'GET', host: 'a.test', path: '/a', headers: Object.entries(headers) };
+    const response = await client.fetch({ ...request, ...more });
+    let text = '';
+    for await (const piece of response.body) text += piece;
+    return { ...response, text, tag: firstOf(response.headers, 'etag') ?? '' };
+  }
+
+  it('moves on only for GET and HEAD, and holds no 404 against the first origin', async () => {
+    for (let round = 0; round < 5; round += 1) expect((await get()).text).toBe('mirror');
+    expect([own.requests.length, client.conditionOf?.(urls.slice(0, 1))]).toEqual([5, 'well']);
+    expect((await get({}, { method: 'HEAD' })).status).toBe(200);
+    expect((await get({}, { method: 'DELETE' })).status).toBe(404);
+    expect((await get({}, { path: '/nowhere' })).status).toBe(404);
+  });
+
+  it.each([403, 410, 500, 503])('does not move on after %i, however often it comes', async (status) => {
+    own.refuse = () => [status];
+    for (let round = 0; round < 5; round += 1) expect((await get()).status).toBe(status);
+    expect(mirror.requests).toEqual([]);
+  });
+
+  it('lets only the origin of a version confirm it', async () => {
+    [own.fields, mirror.fields] = [{}, {}];
+    const { tag } = await get();
+    const unmarked = tag.replace(/-e\.\w+/, '');
+    expect(await get({ 'if-none-match': tag })).toMatchObject({ status: 304, tag });
+    expect((await get({ 'if-none-match': unmarked })).status).toBe(200);
+    own.put('/a', Buffer.from('own'));
+    expect(await get({ 'if-none-match': tag, 'if-modified-since': MODIFIED })).toMatchObject({
+      text: 'own',
+      tag: unmarked,
+    });
+    expect(own.requests.at(-1)).not.toHaveProperty('if-modified-since');
+  });
+
+  it.each([{ etag: '"same"' }, { etag: undefined, 'last-modified': MODIFIED }])(
+    'sends a slice to the origin of its version, but lets no client choose: %j',
+    async (fields) => {
+      [own.fields, mirror.fields] = [fields, fields];
+      const range = { range: 'bytes=1-2', 'if-range': (await get()).tag };
+      expect((await get({ ...range, 'if-range': fields.etag ?? MODIFIED }, { fills: 'slice' })).status).toBe(
+        404,
+      );
+      own.put('/a', Buffer.from('own'));
+      expect(await get(range, { fills: 'slice' })).toMatchObject({
+        status: 206,
+        text: 'ir',
+        tag: range['if-range'],
+      });
+      expect(await get(range)).toMatchObject({ status: 200, text: 'own' });
+    },
+  );
+
+  it('shares the next response no further than the 404 before it', async () => {
+    own.refuse = () => [404, { vary: 'Cookie, Accept-Encoding', 'cache-control': 'private' }];
+    const { headers } = await get();
+    expect(headers).toContainEqual(['vary', 'Cookie']);
+    expect(headers).toContainEqual(['cache-control', expect.stringContaining('private')]);
+  });
+
+  it('invalidates stored responses when it is switched, or the order changes', () => {
+    const tables = [
+      { origin: urls },
+      ...[urls, urls.toReversed()].map((origin) => ({ origin, nextAfter404: true })),
+    ];
+    const hashes = tables.map((keys) => effectiveRulesOf(siteOf(keys), 'a.test', '/a').configHash);
+    expect(new Set(hashes).size).toBe(3);
+  });
+
+  it('is refused with an example for one origin, or a wrong value', () => {
+    expect(() => siteOf({ origin: urls[0], nextAfter404: true })).toThrow(
+      /nextAfter404 needs several origins, as in/,
+    );
+    expect(() => siteOf({ origin: urls, nextAfter404: 404 })).toThrow(/nextAfter404 = true/);
+  });
+});
