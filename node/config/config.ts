@@ -138,7 +138,9 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
       try {
         value = spec.kind.parse(raw, base);
       } catch (error) {
-        problems.push({ key: path, from, value: raw, remedy: error instanceof Error ? error.message : '' });
+        // A URL may contain a password.
+        const shown = typeof raw === 'string' ? raw.replace(/(^|\/\/)[^/]*:.*@/, '$1…@') : raw;
+        problems.push({ key: path, from, value: shown, remedy: error instanceof Error ? error.message : '' });
         continue;
       }
     }
@@ -351,6 +353,8 @@ function contradictions(config: Config): readonly Problem[] {
     );
   if (config.authority && 'acme' in config.tables.values)
     report('authority', config.authority, 'move it into the table [acme], as `directory`');
+  if (config.proxy.url === undefined && config.proxy.secret !== undefined)
+    report('proxy.secret', config.proxy.secret, 'set proxy.url too, such as "http://proxy.example.net:3128"');
   if (config.zone && !config.address)
     report('zone', config.zone, 'set address too, to the public address of this machine');
   for (const key of cluster.charter === undefined ? [] : Object.keys(config.tables.values)) {

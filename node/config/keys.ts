@@ -444,9 +444,19 @@ export const KEYS = {
     'Certificate file (PEM) of purge.listen. Without it, those of http.tls are used.',
   ),
   'purge.tls.key': optional(KINDS.path, 'Private key of purge.tls.certificate (PEM).'),
+  'proxy.url': optional(
+    KINDS.proxy,
+    'HTTP proxy for all connections to origins, certificate authorities and sources of signals. It must allow CONNECT to their ports.',
+  ),
+  'proxy.secret': optional(KINDS.secret, 'File in secrets.directory with USER:PASSWORD for the proxy.'),
+  'proxy.except': key(
+    KINDS.exceptions,
+    [],
+    'Hosts that are reached without the proxy: names, patterns such as "*.internal", and networks, which cover only URLs with an address.',
+  ),
   'secrets.directory': optional(
     KINDS.path,
-    'Directory with one file for each secret of `originAuth`. Default: $CREDENTIALS_DIRECTORY.',
+    'Directory with one file for each secret of `originAuth` and of proxy.secret. Default: $CREDENTIALS_DIRECTORY.',
   ),
   'geo.database': optional(
     KINDS.path,

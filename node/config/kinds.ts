@@ -82,6 +82,15 @@ const parseUrl = (raw: unknown): string =>
     .replace(/^https?:/i, (scheme) => scheme.toLowerCase())
     .replace(/\/+$/, '');
 
+function parseProxy(raw: unknown): string {
+  const example = 'a URL such as "http://proxy.example.net:3128"';
+  if (String(raw).includes('@'))
+    throw new Error(`expected ${example}; put USER:PASSWORD into the file of proxy.secret`);
+  const url = new URL(checkedUrl(raw, /^https?:$/, example));
+  if (url.pathname !== '/') throw new Error(`expected ${example}, without a path`);
+  return url.origin;
+}
+
 const parseWebSocket = (raw: unknown): string =>
   checkedUrl(raw, /^wss?:$/, 'a URL such as "wss://jetstream2.us-east.bsky.network/subscribe"');
 
@@ -126,6 +135,15 @@ const parseDomain = (raw: unknown): string =>
     'expected a domain name such as "cdn.example.net"',
   )(String(raw).toLowerCase()).replace(/\.$/, '');
 
+function parseException(raw: unknown): string {
+  const entry = text(raw).toLowerCase();
+  if (/^[\d./]+$|:.*:/.test(entry)) return parseCidr(entry);
+  if (ZONE.test(entry.replace(/^\*\./, ''))) return entry.replace(/\.$/, '');
+  throw new Error(
+    'expected a host such as "origin.internal" or "*.example.net", or a network such as "10.0.0.0/8"',
+  );
+}
+
 const number = (expected: string, valid: (value: number) => boolean): Kind<number> =>
   kind(
     'NUMBER',
@@ -157,6 +175,16 @@ export const KINDS = {
   url: kind<string>('URL', parseUrl, plain),
   urls: listOf('URL', parseUrl),
   webSocket: kind<string>('URL', parseWebSocket, plain),
+  proxy: kind<string>('URL', parseProxy, plain),
+  exceptions: listOf('HOST', parseException),
+  secret: kind<string>(
+    'NAME',
+    matching(
+      /^\w[\w.-]{0,63}$/,
+      'expected the name of a file in secrets.directory, such as "proxy", and not the secret itself',
+    ),
+    plain,
+  ),
   path: kind<string>('PATH', (raw, base) => resolve(base, text(raw)), plain),
   endpoint: kind<Endpoint | undefined>('HOST:PORT', parseEndpoint, printEndpoint),
   endpoints: addressesOf<Endpoint>(parseEndpoint, printEndpoint),

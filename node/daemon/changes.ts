@@ -21,6 +21,7 @@ import type { CharterHistory } from '../admin/canary/history.ts';
 import { unreachableOrigins } from '../admin/canary/new-origins.ts';
 import { OPERATOR_DOCUMENTS } from '../cluster/charter.ts';
 import type { Identity } from '../cluster/identity.ts';
+import type { OutgoingProxy } from '../platform/outgoing-proxy.ts';
 import type { OnClose, Pop } from './pop.ts';
 
 /** Longest wait for a charter with a new feature to take effect, and the interval between checks, real ms. */
@@ -32,7 +33,7 @@ const FORMER = ['former charter 1', 'former charter 2'] as const;
 /** Prepares a PoP for `presage apply`, and in a cluster answers its calls. */
 export function openChanges(
   operatorHandler: OperatorHandler,
-  pop: Pop & { readonly charterHistory: CharterHistory },
+  pop: Pop & { readonly charterHistory: CharterHistory; readonly proxy?: OutgoingProxy | undefined },
   { membership }: Identity,
   world: World,
   onClose: OnClose,
@@ -48,7 +49,7 @@ export function openChanges(
     standing: () => charters.current().sites,
     serve: (sites) => served.try(sites),
     waitingFor: (ms) => edge.waitingSince(clock.monotonic() - ms),
-    unreachable: unreachableOrigins,
+    unreachable: (before, after) => unreachableOrigins(before, after, pop.proxy),
   });
   charters.watch(() => canary.replaced());
   onClose('trials', () => canary.close());

@@ -191,7 +191,13 @@ async function build(wanted: Config, deps: DaemonDeps, clock: Clock, onClose: On
   keepCharterFile(config, pop.operator.charters, log);
   followRenewals({ ...pop, config, identity, operatorHandler }, world, onClose);
   const charterHistory = openHistory(operatorHandler, pop, identity, world);
-  const canary = openChanges(operatorHandler, { ...pop, charterHistory }, identity, world, onClose);
+  const canary = openChanges(
+    operatorHandler,
+    { ...pop, charterHistory, proxy: origins.proxy },
+    identity,
+    world,
+    onClose,
+  );
   const siteFile = await followSites(
     explained,
     identity,
@@ -209,7 +215,7 @@ async function build(wanted: Config, deps: DaemonDeps, clock: Clock, onClose: On
   metrics.onRead(() => metrics.gauge('draining', pop.drains.of(identity.self) ? 1 : 0));
   const purgeLog = await openPurgeLog(pop, world, onClose);
   startTraining(trainer, pop, world, onClose);
-  const signals = await openSignals(config, pop, world);
+  const signals = await openSignals(config, pop, world, origins.proxy);
   onClose('signals', () => signals.close());
   const { certificates } = pop;
 
@@ -310,7 +316,7 @@ async function openPlatform(
     trainer,
     operatorHandler,
   }: { database: Database; trainer: NetworkTrainer; operatorHandler: OperatorHandler },
-  { client: origin, health, openApart }: Origins,
+  { client: origin, health, proxy, openApart }: Origins,
   { clock, random, log, metrics }: World & Pick<DaemonDeps, 'metrics'>,
 ): Promise<Platform & { readonly memory: MemoryMonitor; readonly place: BlobPlace }> {
   const { config } = explained;
@@ -322,7 +328,7 @@ async function openPlatform(
     openOrigin: openApart,
     countries: config.geo.database === undefined ? undefined : await openGeoip(config.geo.database),
     bundledCountries: bundledGeoip(),
-    ...(identity.membership && { probes: networkProbes(health) }),
+    ...(identity.membership && { probes: networkProbes(health, proxy) }),
     linkUse,
     memory: new MemoryMonitor(config.memory.total, { clock, metrics }),
     connect: (known, operator) =>
@@ -333,7 +339,7 @@ async function openPlatform(
         random,
       }),
     startPlanner,
-    certificateAuthority: (deps) => acmeAuthority(config, deps),
+    certificateAuthority: (deps) => acmeAuthority(config, { ...deps, proxy }),
     neuralNetwork: () => trainer.parameters,
     utilization: eventLoopUtilization(),
     // The tick lets it follow whatever else this turn schedules, such as a response for an HTTP thread.

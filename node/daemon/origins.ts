@@ -10,7 +10,9 @@ import { createOrigin } from '../http/origins/client.ts';
 import { OriginHealth } from '../http/origins/health.ts';
 import type { OriginOptions } from '../http/origins/options.ts';
 import type { OriginClient } from '../http/origins/origin.ts';
+import { openProxy, proxyOptionsOf } from '../http/origins/proxy-login.ts';
 import { Secrets, secretsDirectory } from '../http/origins/secrets.ts';
+import type { OutgoingProxy } from '../platform/outgoing-proxy.ts';
 import type { OnClose } from './pop.ts';
 
 /** How long a skipped origin stays a problem without a further failure, real ms. A spare one gets no requests. */
@@ -27,6 +29,7 @@ const UNRECORDED: Pick<World, 'log' | 'metrics'> = {
 export interface Origins {
   readonly client: OriginClient;
   readonly health: OriginHealth;
+  readonly proxy: OutgoingProxy | undefined;
   /** See `RehearsalDeps.openOrigin`. */
   openApart(): OriginClient;
   /** Returns the problems of the PoP with this name. */
@@ -63,6 +66,7 @@ export function openOrigins(config: Config, world: World, tracer: Tracer, onClos
     maxAgeMs: http.originMaxAge,
     ...connectionLimits(http, openFilesLimit()),
     passConnections: http.passConnections,
+    proxy: proxyOptionsOf(config),
   };
   const skipped = (origin: string): Problem[] => {
     const { isSkipped, failure } = health.of(origin);
@@ -80,6 +84,7 @@ export function openOrigins(config: Config, world: World, tracer: Tracer, onClos
   return {
     client: createOrigin(options, { ...world, health, secrets, tracer }),
     health,
+    proxy: openProxy(options.proxy, secrets),
     openApart: () =>
       createOrigin(options, {
         clock: world.clock,
@@ -89,8 +94,10 @@ export function openOrigins(config: Config, world: World, tracer: Tracer, onClos
     problems(sites, name) {
       const audience = new OwnAudience(name);
       const routes = sites.filter((site) => audience.allowsSelf(site)).flatMap(routesOf);
-      const lists = routes.flatMap(({ origin }) => (origin.length > 1 ? origin : []));
-      return [...secrets.problemsOf(routes), ...[...new Set(lists)].flatMap(skipped)];
+      const lists = routes.flatMap(({ origin, nextAfter404 }) =>
+        origin.length > 1 ? origin.slice(Number(nextAfter404 === true)) : [],
+      );
+      return [...secrets.problemsOf(routes, config.proxy.secret), ...[...new Set(lists)].flatMap(skipped)];
     },
   };
 }

@@ -3,6 +3,7 @@ import type { World } from '../../protocol/core/ports/world.ts';
 import type { Config } from '../config/config.ts';
 import { SignalRelay } from '../ingest/signals/relay.ts';
 import { SignalSources } from '../ingest/signals/sources.ts';
+import type { OutgoingProxy } from '../platform/outgoing-proxy.ts';
 import type { Pop } from './pop.ts';
 
 /** Opens the sources of signals. The planner receives their signals, and so do the other PoPs. */
@@ -10,6 +11,7 @@ export function openSignals(
   config: Config,
   parts: Pick<Pop, 'actors' | 'names' | 'sites' | 'operator' | 'gossip' | 'nameOf'>,
   world: World,
+  proxy?: OutgoingProxy,
 ): Promise<SignalSources> {
   const { actors, names, sites, operator, gossip, nameOf } = parts;
   const terms = {
@@ -32,6 +34,7 @@ export function openSignals(
   return SignalSources.open(config.signals, {
     ...world,
     ...terms,
+    proxy,
     sites,
     names,
     deliver: (list) => {

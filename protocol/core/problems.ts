@@ -147,7 +147,7 @@ const KINDS = {
     effect: 'Clients cannot reach this PoP there.',
   },
   SECRET_UNUSABLE: { meaning: 'A secret is missing, unreadable or malformed.', subject: 'secret' },
-  SECRET_REFUSED: { meaning: 'An origin refuses a secret.', subject: 'secret' },
+  SECRET_REFUSED: { meaning: 'An origin or the proxy refuses a secret.', subject: 'secret' },
   ORIGIN_SKIPPED: { meaning: 'One of several origins fails.', subject: 'origin' },
   PARENT_SKIPPED: {
     meaning: 'An origin fails the requests of a parent, and serves other PoPs.',

@@ -5,6 +5,7 @@ import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { coded } from '../../../protocol/core/errors.ts';
 import { forEachOf } from '../../../protocol/core/ports/waiting.ts';
 import { routesOf } from '../../../protocol/sites/origins.ts';
+import { hostOf, type OutgoingProxy, ProxyError, portOf } from '../../platform/outgoing-proxy.ts';
 
 /** Time that an origin has to accept a connection, real ms. */
 const CONNECT_MS = 4_000;
@@ -22,6 +23,7 @@ const originsIn = (sites: readonly Site[]): Set<string> =>
 export async function unreachableOrigins(
   before: readonly Site[],
   after: readonly Site[],
+  proxy?: OutgoingProxy,
 ): Promise<Preview['unreachable']> {
   const known = originsIn(before);
   const ids = new Set(before.map(({ id }) => id));
@@ -32,7 +34,9 @@ export async function unreachableOrigins(
   await forEachOf(added, CONCURRENCY, async (origin) => {
     reasons.set(
       origin,
-      performance.now() < deadline ? await failureOf(origin) : 'not tried, because the others took too long',
+      performance.now() < deadline
+        ? await failureOf(origin, proxy)
+        : 'not tried, because the others took too long',
     );
   });
   const fatal = running
@@ -44,17 +48,22 @@ export async function unreachableOrigins(
     .slice(0, ORIGINS_MAX);
 }
 
-async function failureOf(origin: string): Promise<string | undefined> {
+async function failureOf(origin: string, proxy: OutgoingProxy | undefined): Promise<string | undefined> {
   const signal = AbortSignal.timeout(CONNECT_MS);
   try {
-    const { hostname, port, protocol } = new URL(origin);
-    const host = hostname.replace(/^\[|\]$/g, '');
-    const socket = connect({ host, port: Number(port || (protocol === 'https:' ? 443 : 80)), signal });
-    await once(socket, 'connect');
+    const url = new URL(origin);
+    const [host, port] = [hostOf(url), portOf(url)];
+    const socket = proxy?.covers(url)
+      ? await proxy.tunnel(host, port, signal)
+      : connect({ host, port, signal });
+    if (socket.connecting) await once(socket, 'connect');
     socket.on('error', () => undefined).destroy();
     return undefined;
   } catch (error) {
-    const reason = (error as NodeJS.ErrnoException).code ?? coded(error).message;
+    const reason =
+      error instanceof ProxyError
+        ? error.message.split(': ')[0]
+        : ((error as NodeJS.ErrnoException).code ?? coded(error).message);
     return signal.aborted ? 'no reply' : reason;
   }
 }

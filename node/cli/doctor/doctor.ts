@@ -18,6 +18,7 @@ import { checkGeoDatabase } from './geo.ts';
 import { checkOutages, checkSecrets, probeOrigins } from './origins.ts';
 import { checkPeers } from './peers.ts';
 import { checkPorts } from './ports.ts';
+import { checkProxy } from './proxy.ts';
 
 export type Diagnosis = Finding & { readonly check: string };
 type Findings = Finding[] | Promise<Finding[]>;
@@ -70,6 +71,7 @@ export async function diagnose(
     ],
     peers: () => (certificate ? checkPeers(config, daemon) : []),
     disk: () => checkDisk(config, daemon?.status.storage.diskBytes),
+    ...(config.proxy.url !== undefined && { proxy: () => checkProxy(config, charter) }),
     origin: async () => [
       ...(await origins).map(({ finding }) => finding),
       ...(daemon ? [] : checkSecrets(charter?.sites ?? [], config)),

@@ -1,17 +1,19 @@
 import { once } from 'node:events';
-import { request as http, type IncomingMessage } from 'node:http';
-import { request as https } from 'node:https';
+import type { IncomingMessage } from 'node:http';
 import { isIP } from 'node:net';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { OWN_HOST } from '../../../protocol/cluster/charter/origin-settings.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 import { type Route, routesOf } from '../../../protocol/sites/origins.ts';
 import { OUTAGE_ADVICE, plansForOutages } from '../../../protocol/sites/outages.ts';
 import { DEFAULT_SITE, standaloneAddresses } from '../../cluster/standalone.ts';
 import type { Config } from '../../config/config.ts';
 import { tcpListeners } from '../../config/listeners.ts';
 import { printEndpoint } from '../../config/units.ts';
+import { openProxy, proxyOptionsOf } from '../../http/origins/proxy-login.ts';
 import { Secrets, secretsDirectory } from '../../http/origins/secrets.ts';
 import { trustSystem } from '../../platform/authorities.ts';
+import { type OutgoingProxy, requestTo } from '../../platform/outgoing-proxy.ts';
 import {
   type Finding,
   failure,
@@ -22,6 +24,7 @@ import {
   reasonOf,
   warning,
 } from './finding.ts';
+import { proxyFailure } from './proxy.ts';
 
 export interface OriginProbe {
   readonly finding: Finding;
@@ -33,6 +36,7 @@ export interface OriginProbe {
 interface Target extends Pick<Route, 'originTls'> {
   readonly origin: string;
   readonly host: string;
+  readonly proxy: OutgoingProxy | undefined;
   /** How the operator gives the origin its own name as `Host`. */
   readonly setting: string;
 }
@@ -51,7 +55,13 @@ const targetsOf = (site: Site, config: Config): Target[] =>
       const setting = isOfFlag
         ? `--origin-host ${new URL(origin).host}`
         : `originHost = "${OWN_HOST}" to the site ${site.id}`;
-      return { ...route, origin, host: named === OWN_HOST ? new URL(origin).host : named, setting };
+      return {
+        ...route,
+        proxy: openProxy(proxyOptionsOf(config)),
+        origin,
+        host: named === OWN_HOST ? new URL(origin).host : named,
+        setting,
+      };
     }),
   );
 
@@ -90,26 +100,33 @@ export function checkOutages(sites: readonly Site[], config: Config): Finding[] 
 
 /** Checks the files with credentials for origins. A running daemon checks them itself, as its directory may differ. */
 export const checkSecrets = (sites: readonly Site[], config: Config): Finding[] =>
-  new Secrets(secretsDirectory(config)).problemsOf(sites.flatMap(routesOf)).map(findingOf);
+  new Secrets(secretsDirectory(config))
+    .problemsOf(sites.flatMap(routesOf), config.proxy.secret)
+    .map(findingOf);
 
-async function probe({ origin, host, originTls }: Target): Promise<OriginProbe> {
+async function probe({ origin, host, originTls, proxy }: Target): Promise<OriginProbe> {
   const url = new URL(origin);
   const name = originTls?.name ?? url.hostname;
-  const command = `\`curl -v -H 'Host: ${host}' ${origin}\``;
+  const via = proxy?.covers(url) ? proxy.url.origin : undefined;
+  const command = `\`curl -v ${via ? `-p -x ${via} ` : ''}-H 'Host: ${host}' ${origin}\``;
   const sentAt = Date.now();
   try {
-    const request = (url.protocol === 'https:' ? https : http)(url, {
-      headers: { host },
-      agent: false,
-      // As in the daemon, the certificate must be valid for the URL, not for the Host header.
-      servername: isIP(name.replace(/[[\]]/g, '')) ? '' : name,
-      ca: originTls?.ca ?? trustSystem(),
-      signal: AbortSignal.timeout(PROBE_MS),
-    });
+    const request = requestTo(
+      url,
+      {
+        headers: { host },
+        agent: false,
+        // As in the daemon, the certificate must be valid for the URL, not for the Host header.
+        servername: isIP(name.replace(/[[\]]/g, '')) ? '' : name,
+        ca: originTls?.ca ?? trustSystem(),
+        signal: AbortSignal.timeout(PROBE_MS),
+      },
+      proxy,
+    );
     const [response] = (await once(request.end(), 'response')) as [IncomingMessage];
     request.on('error', () => undefined).destroy();
     const { statusCode = 0, headers } = response;
-    const message = `${origin} responds with ${statusCode} in ${Date.now() - sentAt} ms`;
+    const message = `${origin} responds with ${statusCode} in ${Date.now() - sentAt} ms${via ? ', through the proxy' : ''}`;
     const finding =
       statusCode < 500
         ? ok(message)
@@ -121,6 +138,7 @@ async function probe({ origin, host, originTls }: Target): Promise<OriginProbe> 
     const skewMs = Math.max(0, sentAt - 1000 - date) + Math.min(0, Date.now() - date);
     return { finding, status: statusCode, skewMs };
   } catch (error) {
+    if (error instanceof PresageError) return { finding: proxyFailure(origin, error) };
     const remedy = `Check the URL, firewall and TLS certificate of the origin with ${command}.`;
     return { finding: failure(`${origin}: ${reasonOf(error)}`, remedy) };
   }

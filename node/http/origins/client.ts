@@ -9,6 +9,7 @@ import { OriginHealth } from './health.ts';
 import { withClientLocations } from './locations.ts';
 import { ORIGIN_DEFAULTS, type OriginOptions } from './options.ts';
 import type { OriginClient } from './origin.ts';
+import { openProxy } from './proxy-login.ts';
 import { Redirects } from './redirects.ts';
 import { resuming } from './resuming.ts';
 import { Secrets } from './secrets.ts';
@@ -30,7 +31,7 @@ export function createOrigin(given: Partial<OriginOptions>, deps: OriginDeps): O
     secrets = new Secrets(undefined),
     tracer = NO_TRACER,
   } = deps;
-  const connections = new ServerConnections(options, deps);
+  const connections = new ServerConnections(options, deps, openProxy(options.proxy, deps.secrets));
   const signed = withCredentials(secrets, clock, traced(tracer, connections.fetch));
   const followed = withClientLocations(new Redirects(clock, withoutRefusedPurpose(clock, signed)).fetch);
   const resumed = resuming(

@@ -5,6 +5,7 @@ import { highest } from '../../../protocol/core/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { FairQueue, type SlotClaim } from '../../platform/fair-queue.ts';
+import type { OutgoingProxy } from '../../platform/outgoing-proxy.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import type { RawResponse } from '../messages/origin-call.ts';
 import { endToEnd, type Fields, firstOf, forEachLine, trailingFields } from '../semantics/fields.ts';
@@ -35,13 +36,15 @@ interface OriginPool {
 export class ServerConnections {
   readonly #options: OriginOptions;
   readonly #deps: Deps;
+  readonly #proxy: OutgoingProxy | undefined;
   readonly #pools = new BoundedMap<string, OriginPool>(POOLS_MAX);
   readonly #limits: Readonly<Record<'connections' | 'passes' | 'wait' | 'bound', Limit>>;
   /** Shares the open files between the servers, so that a few that hang cannot use them up. */
   readonly #files: FairQueue;
   #shared = UNSHARED;
 
-  constructor(options: OriginOptions, deps: Deps) {
+  constructor(options: OriginOptions, deps: Deps, proxy?: OutgoingProxy) {
+    this.#proxy = proxy;
     this.#options = options;
     this.#deps = deps;
     this.#files = new FairQueue(options.files);
@@ -236,7 +239,7 @@ export class ServerConnections {
     const key = tls || named ? [url, named, tls?.name, tls?.ca].join(' ') : url;
     const known = this.#pools.get(key);
     if (known) return known;
-    const dialer = new OriginDialer(server, this.#options.connectTimeoutMs);
+    const dialer = new OriginDialer(server, this.#options.connectTimeoutMs, this.#proxy);
     const queueOf = (name: string, slots: number) =>
       new FairQueue(slots, {
         add: (change) => this.#shared.add(name, change),

@@ -5,6 +5,7 @@ import { connect as connectTls, createSecureContext, type SecureContext } from '
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { systemContext, trustSystem } from '../../platform/authorities.ts';
+import { hostOf, type OutgoingProxy, portOf } from '../../platform/outgoing-proxy.ts';
 import { isPublicAddress } from './addresses.ts';
 import type { Server } from './attempt.ts';
 import { dialError } from './failures.ts';
@@ -27,6 +28,8 @@ export class OriginDialer {
   readonly #server: Server;
   readonly #host: string;
   readonly #timeoutMs: number;
+  /** Set if the connections to this server go through it. */
+  readonly #proxy: OutgoingProxy | undefined;
   /** The last TLS session of each protocol, which shortens the next handshake. */
   readonly #sessions = new Map<string, Buffer>();
   /** The end of `MUTE_MS` by address, a time of `performance.now`. */
@@ -37,10 +40,11 @@ export class OriginDialer {
   #authorities: SecureContext | undefined;
 
   /** @param timeoutMs maximum time for DNS, TCP and TLS together, real ms */
-  constructor(server: Server, timeoutMs: number) {
+  constructor(server: Server, timeoutMs: number, proxy?: OutgoingProxy) {
     this.url = new URL(server.url);
     this.#server = server;
-    this.#host = this.url.hostname.replace(/^\[|\]$/g, '');
+    this.#host = hostOf(this.url);
+    this.#proxy = proxy?.covers(this.url) ? proxy : undefined;
     this.#timeoutMs = timeoutMs;
   }
 
@@ -82,11 +86,20 @@ export class OriginDialer {
 
   async #resolve(): Promise<string[]> {
     this.#known.at = performance.now();
-    const found = await addressesOf(this.#host);
+    const found = await (this.#proxy ? this.#targetsForProxy() : addressesOf(this.#host));
     const addresses = String(found.toSorted());
     if (addresses !== this.#known.addresses)
       this.#known = { ...this.#known, addresses, since: performance.now() };
     return found;
+  }
+
+  /** Leaves a name that the operator has written to the proxy. For any other, it could choose an address that is refused here. */
+  async #targetsForProxy(): Promise<string[]> {
+    if (this.#server.named !== 'unlisted') return [this.#host];
+    return addressesOf(this.#host).catch((error: NodeJS.ErrnoException) => {
+      const message = `the origin refers to ${this.url.hostname}, whose address this PoP cannot check (${error.code}): name it in \`follow\`, so that the proxy looks it up`;
+      throw new PresageError('ORIGIN_REDIRECT', message, { proxyStatus: 'dns_error' }, error);
+    });
   }
 
   /** The connection uses the very addresses that were checked, so a second DNS response cannot lead elsewhere. */
@@ -103,9 +116,12 @@ export class OriginDialer {
   /** Resolves when the connection can carry a request. */
   async #open(address: string, protocol: string, signal: AbortSignal): Promise<Socket> {
     const isSecure = this.url.protocol === 'https:';
-    const plain = connect({ host: address, port: Number(this.url.port || (isSecure ? 443 : 80)) });
+    const port = portOf(this.url);
+    const plain = this.#proxy
+      ? await this.#proxy.tunnel(address, port, signal)
+      : connect({ host: address, port });
     signal.addEventListener('abort', () => plain.destroy());
-    await once(plain.on('error', ignore), 'connect', { signal });
+    if (!this.#proxy) await once(plain.on('error', ignore), 'connect', { signal });
     plain.setNoDelay().setKeepAlive(true, PROBE_MS);
     const socket = isSecure ? await this.#secure(plain, protocol, signal) : plain;
     // A port forwarder accepts connections even if its server is down.

@@ -1,4 +1,5 @@
 import type { Lifetimes } from './http1/pool.ts';
+import type { ProxyOptions } from './proxy-login.ts';
 
 export interface OriginOptions extends Lifetimes {
   /** Maximum number of concurrent requests per origin, without tunnels, event streams and gRPC calls. */
@@ -17,6 +18,7 @@ export interface OriginOptions extends Lifetimes {
   readonly passTimeoutMs: number;
   /** Maximum pause within a body, real ms. */
   readonly bodyTimeoutMs: number;
+  readonly proxy?: ProxyOptions | undefined;
 }
 
 export const ORIGIN_DEFAULTS: OriginOptions = {

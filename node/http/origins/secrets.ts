@@ -11,6 +11,7 @@ const SECRET_BYTES_MAX = 16 * 1024;
 const FORMS = {
   s3: [/^[!-9;-~]+:[!-9;-~]+(?::[!-~]+)?$/, 'ACCESS_KEY:SECRET_KEY'],
   registry: [/^[^:\r\n]+:[^\r\n]+$/, 'USER:PASSWORD'],
+  proxy: [/^[^:\r\n]+:[^\r\n]*$/, 'USER:PASSWORD'],
   header: [/^[!-~][ -~]*$/, 'the value of the header'],
   acme: [/^[!-~]+:[\w+/-]+={0,2}$/, 'KEY_ID:HMAC_KEY'],
 } as const;
@@ -81,6 +82,11 @@ export class Secrets {
     return new SecretError(refusal);
   }
 
+  refusedByProxy(secret: string): void {
+    const what = `the proxy refuses the secret "${secret}"`;
+    this.#refusals.set(secret, problem('SECRET_REFUSED', what, this.#howToCorrect(), secret));
+  }
+
   /** systemd copies credentials when the service starts, and never again. */
   #howToCorrect(): string {
     return this.#directory === process.env.CREDENTIALS_DIRECTORY
@@ -92,11 +98,13 @@ export class Secrets {
     this.#refusals.delete(secret);
   }
 
-  /** Returns what is wrong with the secrets of these routes. */
-  problemsOf(routes: readonly Route[]): Problem[] {
+  /** Returns what is wrong with the secrets of these routes, and with that of the proxy. */
+  problemsOf(routes: readonly Route[], ofProxy?: string): Problem[] {
     const problems = routes.flatMap(({ originAuth: { kind, secret } = {} }) =>
       kind && secret ? (this.#problemOf({ kind, secret }) ?? []) : [],
     );
+    const proxied = ofProxy === undefined ? undefined : this.#problemOf({ kind: 'proxy', secret: ofProxy });
+    if (proxied) problems.push(proxied);
     return [...new Map(problems.map((one) => [printProblem(one), one])).values()];
   }
 

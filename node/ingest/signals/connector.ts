@@ -1,5 +1,6 @@
 import type { Random } from '../../../protocol/core/ports/random.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
+import type { OutgoingProxy } from '../../platform/outgoing-proxy.ts';
 
 /** A URL that a source reports, before validation. */
 export interface Mention {
@@ -30,6 +31,7 @@ export interface Connector {
 }
 
 export interface ConnectorDeps extends Pick<World, 'clock' | 'log' | 'metrics' | 'random'> {
+  readonly proxy?: OutgoingProxy | undefined;
   /** Whether a URL belongs to one of our sites. Connectors need not track other URLs. */
   concerns(url: string): boolean;
   take(source: string, mentions: readonly Mention[]): void;

@@ -2,7 +2,6 @@ import * as v from 'valibot';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
-import { trustSystem } from '../../platform/authorities.ts';
 import {
   type Connector,
   type ConnectorDeps,
@@ -11,6 +10,7 @@ import {
   jittered,
   type Mention,
 } from './connector.ts';
+import { type Subscriber, subscribe } from './web-socket.ts';
 
 /** Maximum number of tracked links. The least recently shared one is evicted first. */
 const LINKS_MAX = 2_000;
@@ -158,7 +158,8 @@ export class JetstreamConnector implements Connector {
   readonly #deps: ConnectorDeps;
   readonly #state = new ConnectorState('jetstream');
   readonly #tally = new LinkTally();
-  #socket: WebSocket | undefined;
+  #connection: AbortController | undefined;
+  #isOpen = false;
   #cursor: number | undefined;
   #receivedAt = 0;
   #connectedAt = 0;
@@ -190,30 +191,29 @@ export class JetstreamConnector implements Connector {
     const { clock, log } = this.#deps;
     this.#connectedAt = clock.monotonic();
     this.#receivedAt = this.#connectedAt;
-    trustSystem();
-    const socket = new WebSocket(addressOf(this.#options.url, this.#cursor, clock.now() * 1000));
-    this.#socket = socket;
-    socket.addEventListener('open', () => {
-      this.#state.succeeded(0);
-      log.info('signal source connected', { source: this.#state.source });
-    });
-    socket.addEventListener('message', ({ data }) => {
-      if (this.#socket === socket) this.#receive(data);
-    });
-    // On Node 22, no close event follows a refused connection.
-    socket.addEventListener('error', () => {
-      if (this.#socket === socket) this.#reconnectLater('the connection has failed');
-    });
-    socket.addEventListener('close', ({ code }) => {
-      if (this.#socket === socket) this.#reconnectLater(`closed with ${code}`);
-    });
+    this.#connection = new AbortController();
+    const subscriber: Subscriber = {
+      bytesMax: MESSAGE_MAX,
+      opened: () => {
+        this.#isOpen = true;
+        this.#state.succeeded(0);
+        log.info('signal source connected', { source: this.#state.source });
+      },
+      received: (text) => this.#receive(text),
+      ended: (reason) => this.#reconnectLater(reason),
+    };
+    subscribe(
+      addressOf(this.#options.url, this.#cursor, clock.now() * 1000),
+      subscriber,
+      this.#connection.signal,
+      this.#deps.proxy,
+    );
   }
 
   #disconnect(): void {
-    const socket = this.#socket;
-    // Clear the field first, so that the close event does not cause a reconnection.
-    this.#socket = undefined;
-    socket?.close();
+    this.#connection?.abort();
+    this.#connection = undefined;
+    this.#isOpen = false;
   }
 
   #reconnectLater(reason: string): void {
@@ -228,11 +228,11 @@ export class JetstreamConnector implements Connector {
     this.#cancelRetry = clock.after(jittered(wait, random), () => this.#connect());
   }
 
-  #receive(data: unknown): void {
+  #receive(data: string | undefined): void {
     this.#receivedAt = this.#deps.clock.monotonic();
     let read: Post | undefined;
     try {
-      if (typeof data !== 'string' || data.length > MESSAGE_MAX) throw new PresageError('INPUT_MALFORMED');
+      if (data === undefined) throw new PresageError('INPUT_MALFORMED');
       // Most posts have no links and need not be parsed.
       if (data.includes('"uri"') || this.#cursor === undefined) read = readPost(data);
     } catch {
@@ -248,13 +248,14 @@ export class JetstreamConnector implements Connector {
   #tick(): void {
     const { clock } = this.#deps;
     this.#cancelTick = clock.after(this.#options.everyMs ?? EVERY_MS, () => this.#tick());
-    if (this.#socket?.readyState === WebSocket.OPEN) {
+    if (this.#isOpen) {
       this.#state.succeeded(this.#newLinks);
       this.#newLinks = 0;
     }
     const mentions = this.#tally.take(clock.monotonic());
     if (mentions.length > 0) this.#deps.take(this.#state.source, mentions);
-    if (this.#socket && clock.monotonic() - this.#receivedAt >= SILENCE_MS) this.#reconnectLater('silent');
+    if (this.#connection && clock.monotonic() - this.#receivedAt >= SILENCE_MS)
+      this.#reconnectLater('silent');
   }
 }
 

@@ -1,6 +1,9 @@
+import { once } from 'node:events';
+import type { IncomingMessage } from 'node:http';
 import * as v from 'valibot';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
-import { trustSystem } from '../../platform/authorities.ts';
+import { type OutgoingProxy, ProxyError, requestTo } from '../../platform/outgoing-proxy.ts';
+import { VERSION } from '../../platform/version.ts';
 import { readWhole } from '../../platform/whole-body.ts';
 import { type Connector, type ConnectorDeps, ConnectorState, jittered, type Mention } from './connector.ts';
 
@@ -54,7 +57,7 @@ export function pollMastodon(
     let mentions = 0;
     try {
       for (let index = 0; index < PAGES_MAX; index++) {
-        const { page, links } = await fetchTrends(server, index, pages[index], closing.signal);
+        const { page, links } = await fetchTrends(server, index, pages[index], closing.signal, deps.proxy);
         pages[index] = page;
         deps.take(state.source, links);
         mentions += links.length;
@@ -63,8 +66,9 @@ export function pollMastodon(
       state.succeeded(mentions);
     } catch (error) {
       if (closing.signal.aborted) return;
-      state.failed(codeOf(error, 'SIGNAL_SOURCE'));
-      metrics.count('errors_total', { code: codeOf(error, 'SIGNAL_SOURCE') });
+      const code = error instanceof ProxyError ? 'SIGNAL_SOURCE' : codeOf(error, 'SIGNAL_SOURCE');
+      state.failed(code);
+      metrics.count('errors_total', { code });
       if (state.failuresInRow === 1) log.warn('signal source failed', { source: state.source, error });
       const retryAfterMs = error instanceof PresageError ? Number(error.data.retryAfterMs) : Number.NaN;
       wait = Math.min(
@@ -85,25 +89,36 @@ export function pollMastodon(
   };
 }
 
-async function fetchTrends(server: string, index: number, known: Page | undefined, closing: AbortSignal) {
+async function fetchTrends(
+  server: string,
+  index: number,
+  known: Page | undefined,
+  closing: AbortSignal,
+  proxy: OutgoingProxy | undefined,
+) {
   const etag = known?.etag;
   const offset = index === 0 ? '' : `&offset=${index * LINKS_MAX}`;
   const signal = AbortSignal.any([closing, AbortSignal.timeout(TIMEOUT_MS)]);
-  trustSystem();
-  const response = await fetch(`${server}/api/v1/trends/links?limit=${LINKS_MAX}${offset}`, {
-    headers: { accept: 'application/json', ...(etag === undefined ? {} : { 'if-none-match': etag }) },
-    // Following redirects would let the server direct requests at internal addresses.
-    redirect: 'error',
-    signal,
-  });
-  if (response.status === 304 && known) {
-    await response.body?.cancel();
-    return { page: known, links: [] };
-  }
-  if (response.status !== 200) {
-    await response.body?.cancel();
-    const seconds = Number(response.headers.get('retry-after'));
-    throw new PresageError('SIGNAL_SOURCE', `${server} responded with status ${response.status}`, {
+  const headers = {
+    accept: 'application/json',
+    'user-agent': `Presage/${VERSION}`,
+    ...(etag && { 'if-none-match': etag }),
+  };
+  // Redirects are not followed, or the server could direct requests at internal addresses.
+  const request = requestTo(
+    new URL(`${server}/api/v1/trends/links?limit=${LINKS_MAX}${offset}`),
+    { headers, signal },
+    proxy,
+  );
+  // After the head, errors also end the response. Without a listener, they would end the process.
+  const [response] = (await once(request.on('error', () => undefined).end(), 'response')) as [
+    IncomingMessage,
+  ];
+  if (response.statusCode !== 200) {
+    response.destroy();
+    if (response.statusCode === 304 && known) return { page: known, links: [] };
+    const seconds = Number(response.headers['retry-after']);
+    throw new PresageError('SIGNAL_SOURCE', `${server} responded with status ${response.statusCode}`, {
       ...(seconds > 0 && { retryAfterMs: seconds * 1000 }),
     });
   }
@@ -118,12 +133,12 @@ async function fetchTrends(server: string, index: number, known: Page | undefine
     links.push({ url, strength: Math.max(1, accounts) });
   }
   const isFull = parsed.output.length >= LINKS_MAX;
-  return { page: { etag: response.headers.get('etag') ?? undefined, isFull }, links };
+  return { page: { etag: response.headers.etag, isFull }, links };
 }
 
-async function bodyOf(response: Response): Promise<string> {
+async function bodyOf(response: IncomingMessage): Promise<string> {
   const tooLarge = () => new PresageError('WIRE_TOO_LARGE', `the response exceeds ${BODY_BYTES_MAX} bytes`);
-  return (await readWhole(response.body ?? [], BODY_BYTES_MAX, tooLarge)).toString('utf8');
+  return (await readWhole(response, BODY_BYTES_MAX, tooLarge)).toString('utf8');
 }
 
 function parse(text: string): unknown {

@@ -4,6 +4,7 @@ import type { World } from '../../../protocol/core/ports/world.ts';
 import type { Config } from '../../config/config.ts';
 import { type Endpoint, printEndpoint } from '../../config/units.ts';
 import { decodeWritten } from '../../config/written-text.ts';
+import type { OutgoingProxy } from '../../platform/outgoing-proxy.ts';
 import type { Connector, ConnectorStatus, Mention } from './connector.ts';
 import {
   type SignaledResource,
@@ -14,7 +15,9 @@ import {
 } from './validator.ts';
 import type { Webhook } from './webhook.ts';
 
-export interface SignalSourcesDeps extends SignalValidatorDeps, Pick<World, 'log' | 'random'> {}
+export interface SignalSourcesDeps extends SignalValidatorDeps, Pick<World, 'log' | 'random'> {
+  readonly proxy?: OutgoingProxy | undefined;
+}
 
 /** State and counts of a source, for `status`. */
 export interface SignalSourceRow extends SourceCounts {

@@ -11,6 +11,7 @@ import {
   parsed,
   problemType,
   type Signer,
+  type Way,
 } from './session.ts';
 
 const accountSchema = v.object({ contact: v.nullish(v.array(v.string())) });
@@ -20,6 +21,7 @@ export interface AccountDeps {
   readonly popKey: KeyObject;
   /** Cancels all requests. */
   readonly signal: AbortSignal;
+  readonly proxy?: Way['proxy'];
   /** Returns `KEY_ID:HMAC_KEY` from the secret with this name. Throws `ORIGIN_SECRET`. */
   externalAccount?(secret: string): string;
 }
@@ -35,7 +37,7 @@ export async function logIn(
   { directory, contact: address, externalAccount }: Acme,
   deps: AccountDeps,
 ): Promise<Account> {
-  const session = await AcmeSession.open(directory, deps.signal);
+  const session = await AcmeSession.open(directory, deps);
   const { newAccount, meta } = session.directory;
   const key = accountKey(deps.popKey, directory);
   const contact = address === undefined ? [] : [`mailto:${address}`];

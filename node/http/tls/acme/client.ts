@@ -126,7 +126,7 @@ export class AcmeClient implements Authority {
   }
 
   async advise({ directory, certificate }: ObtainedCertificate): Promise<Advice> {
-    const session = await AcmeSession.open(directory, this.#deps.signal);
+    const session = await AcmeSession.open(directory, this.#deps);
     const { renewalInfo } = session.directory;
     const id = renewalInfo && renewalId(certificate);
     if (!id) return { window: undefined, retryAfterMs: undefined };
@@ -136,7 +136,7 @@ export class AcmeClient implements Authority {
 
   /** Signs with the key of the certificate, because the account that ordered it may be that of another PoP. */
   async revoke({ directory, certificate, key }: ObtainedCertificate): Promise<void> {
-    const session = await AcmeSession.open(directory, this.#deps.signal);
+    const session = await AcmeSession.open(directory, this.#deps);
     const payload = {
       certificate: new X509Certificate(certificate).raw.toString('base64url'),
       reason: KEY_COMPROMISE,

@@ -1,11 +1,10 @@
 import { createHmac, createPublicKey, hash, type KeyObject, sign } from 'node:crypto';
 import { once } from 'node:events';
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
-import { request } from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as v from 'valibot';
 import { coded, PresageError } from '../../../../protocol/core/errors.ts';
-import { trustSystem } from '../../../platform/authorities.ts';
+import { type OutgoingProxy, requestTo } from '../../../platform/outgoing-proxy.ts';
 import { VERSION } from '../../../platform/version.ts';
 import { ORDER_URL_MAX } from '../holding-table.ts';
 
@@ -51,38 +50,44 @@ export interface Signer {
   readonly account?: string;
 }
 
+/** What cancels the requests to an authority, and the way that they take. */
+export interface Way {
+  readonly signal: AbortSignal;
+  readonly proxy?: OutgoingProxy | undefined;
+}
+
 /** The requests of one task to a certificate authority (RFC 8555 §6). Methods throw `ACME_*` or `CANCELLED`. */
 export class AcmeSession {
   readonly directory: AcmeDirectory;
-  readonly #signal: AbortSignal;
+  readonly #way: Way;
   #nonce: string | undefined;
 
-  private constructor(directory: AcmeDirectory, signal: AbortSignal) {
+  private constructor(directory: AcmeDirectory, way: Way) {
     this.directory = directory;
-    this.#signal = signal;
+    this.#way = way;
   }
 
-  static async open(url: string, signal: AbortSignal): Promise<AcmeSession> {
-    const response = await repeating(signal, async () => successful(await send('GET', url, signal)));
-    return new AcmeSession(parsed(response, directorySchema), signal);
+  static async open(url: string, way: Way): Promise<AcmeSession> {
+    const response = await repeating(way.signal, async () => successful(await send('GET', url, way)));
+    return new AcmeSession(parsed(response, directorySchema), way);
   }
 
   async get(url: string): Promise<AcmeResponse> {
-    return successful(await send('GET', url, this.#signal));
+    return successful(await send('GET', url, this.#way));
   }
 
   /** Sends a signed request. Without a payload, it reads the resource (POST-as-GET). */
   post(url: string, signer: Signer, payload?: object): Promise<AcmeResponse> {
-    return repeating(this.#signal, () => this.postOnce(url, signer, payload));
+    return repeating(this.#way.signal, () => this.postOnce(url, signer, payload));
   }
 
   /** Like `post`, for a request that the authority refuses if it has arrived before. */
   async postOnce(url: string, signer: Signer, payload?: object): Promise<AcmeResponse> {
     for (let attempt = 1; ; attempt++) {
       const nonce =
-        this.#nonce ?? nonceOf(successful(await send('HEAD', this.directory.newNonce, this.#signal)));
+        this.#nonce ?? nonceOf(successful(await send('HEAD', this.directory.newNonce, this.#way)));
       this.#nonce = undefined;
-      const response = await send('POST', url, this.#signal, signed(signer, { url, nonce }, payload));
+      const response = await send('POST', url, this.#way, signed(signer, { url, nonce }, payload));
       this.#nonce = nonceOf(response);
       try {
         return successful(response);
@@ -187,15 +192,23 @@ function successful(response: AcmeResponse): AcmeResponse {
   throw new PresageError(problem && status < 500 ? 'ACME_REFUSED' : 'ACME_UNREACHABLE', message, data);
 }
 
-async function send(method: string, url: string, closing: AbortSignal, body?: string): Promise<AcmeResponse> {
+async function send(
+  method: string,
+  url: string,
+  { signal: closing, proxy }: Way,
+  body?: string,
+): Promise<AcmeResponse> {
   const timeout = AbortSignal.timeout(REQUEST_MS);
   const headers = {
     'user-agent': `Presage/${VERSION}`,
     ...(body !== undefined && { 'content-type': 'application/jose+json' }),
   };
-  trustSystem();
   try {
-    const sent = request(url, { method, headers, signal: AbortSignal.any([closing, timeout]) });
+    const sent = requestTo(
+      new URL(url),
+      { method, headers, signal: AbortSignal.any([closing, timeout]) },
+      proxy,
+    );
     // After the head, errors also end the response. Without a listener, they would end the process.
     sent.on('error', () => undefined).end(body);
     const [response] = (await once(sent, 'response')) as [IncomingMessage];

@@ -1,0 +1,179 @@
+import { once } from 'node:events';
+import { type ClientRequest, type IncomingMessage, request as plainRequest } from 'node:http';
+import { type RequestOptions, request as secureRequest } from 'node:https';
+import { isIP, isIPv6, type Socket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
+import { PresageError } from '../../protocol/core/errors.ts';
+import { addressBytes, networkSet } from '../../protocol/core/networks.ts';
+import { systemContext, trustSystem } from './authorities.ts';
+
+// The outgoing HTTP proxy, for a PoP that reaches the Internet only through one.
+//
+// Each connection is a tunnel (CONNECT, RFC 9110 §9.3.6), also for plain HTTP. A proxy that read the requests would replace
+// their Host, add this PoP's address to X-Forwarded-For, and could answer from its cache what has been purged.
+//
+// - The proxy resolves the names that the operator has written, so such a PoP needs no DNS.
+// - A caller that must check addresses passes the checked address, never the name.
+// - If the proxy fails, no connection is made without it.
+
+export interface ProxySettings {
+  readonly url: string;
+  /** Hosts that are reached directly: names, `*.` before a domain, addresses and networks. */
+  readonly except: readonly string[];
+}
+
+/** The login at the proxy. */
+export interface ProxyLogin {
+  /** Returns `USER:PASSWORD`. Throws if that cannot be read. */
+  read(): string;
+  /** Reports that the proxy has refused a value. Returns whether there is a new one. */
+  refused(used: string): boolean;
+  accepted(): void;
+}
+
+/** Ends a connection to which the proxy has not agreed. The message says what to do. */
+export class ProxyError extends PresageError {
+  constructor(message: string, proxyStatus: string, cause?: unknown) {
+    super('ORIGIN_UNREACHABLE', message, { proxyStatus }, cause);
+  }
+}
+
+export const hostOf = ({ hostname }: URL): string => hostname.replace(/^\[|\]$/g, '');
+export const portOf = ({ port, protocol }: URL): number => Number(port || (protocol === 'https:' ? 443 : 80));
+
+/** Opens tunnels through the proxy. */
+export class OutgoingProxy {
+  readonly url: URL;
+  readonly #login: ProxyLogin | undefined;
+  readonly #names: readonly string[];
+  readonly #isInNetworks: ReturnType<typeof networkSet>;
+
+  constructor({ url, except }: ProxySettings, login?: ProxyLogin) {
+    const isNetwork = (entry: string) => isIP(entry.split('/')[0] ?? '') !== 0;
+    this.url = new URL(url);
+    this.#login = login;
+    this.#names = except.filter((entry) => !isNetwork(entry));
+    this.#isInNetworks = networkSet(except.filter(isNetwork));
+  }
+
+  /** Whether connections for a URL go through the proxy. A network covers only URLs that have an address as their host. */
+  covers(url: URL): boolean {
+    const host = hostOf(url).replace(/\.$/, '');
+    if (isIP(host)) return !this.#isInNetworks(addressBytes(host));
+    return !this.#names.some((name) =>
+      name.startsWith('*.') ? host.endsWith(name.slice(1)) : host === name,
+    );
+  }
+
+  /** Returns a connection to a host. Throws `ORIGIN_UNREACHABLE`, `ORIGIN_SECRET`, or the reason of `signal`. */
+  async tunnel(host: string, port: number, signal: AbortSignal, mayRenew = true): Promise<Socket> {
+    const target = `${isIPv6(host) ? `[${host}]` : host}:${port}`;
+    const login = this.#login?.read();
+    const [status, socket] = await this.#connect(target, login, signal);
+    if (status >= 200 && status < 300) {
+      this.#login?.accepted();
+      return socket;
+    }
+    socket.destroy();
+    // Tinyproxy answers a wrong password with 401.
+    if (status !== 407 && status !== 401) throw refusalOf(status, target);
+    if (login !== undefined && this.#login?.refused(login) && mayRenew)
+      return this.tunnel(host, port, signal, false);
+    const remedy = login === undefined ? 'set proxy.secret' : 'correct the file of proxy.secret';
+    throw new ProxyError(
+      `the proxy demands another login (status ${status}): ${remedy}`,
+      'proxy_configuration_error',
+    );
+  }
+
+  async #connect(
+    target: string,
+    login: string | undefined,
+    signal: AbortSignal,
+  ): Promise<[status: number, Socket]> {
+    const isSecure = this.url.protocol === 'https:';
+    const host = hostOf(this.url);
+    const request = (isSecure ? secureRequest : plainRequest)({
+      host,
+      port: portOf(this.url),
+      method: 'CONNECT',
+      path: target,
+      headers: {
+        host: target,
+        connection: 'keep-alive',
+        ...(login !== undefined && {
+          'proxy-authorization': `Basic ${Buffer.from(login).toString('base64')}`,
+        }),
+      },
+      agent: false,
+      // Name the proxy, or Node would check its certificate against the Host of the tunnel.
+      ...(isSecure && { secureContext: systemContext(), servername: isIP(host) ? '' : host }),
+    });
+    request.on('error', ignore).end();
+    try {
+      const [{ statusCode = 0 }, socket, early] = (await once(request, 'connect', { signal })) as [
+        IncomingMessage,
+        Socket,
+        Buffer,
+      ];
+      socket.on('error', ignore);
+      // Servers of HTTP and TLS never speak first, so these bytes would pass for the response to the first request.
+      if (statusCode < 300 && early.length > 0) {
+        socket.destroy();
+        throw new Error('it has sent bytes before the first request');
+      }
+      return [statusCode, socket];
+    } catch (error) {
+      request.destroy();
+      signal.throwIfAborted();
+      const { code, message } = error as NodeJS.ErrnoException;
+      const text = `the proxy ${this.url.origin} fails with ${code ?? message}: check it, and proxy.url`;
+      throw new ProxyError(text, 'destination_unavailable', error);
+    }
+  }
+}
+
+function refusalOf(status: number, target: string): ProxyError {
+  const what = `the proxy answers CONNECT ${target} with ${status}`;
+  return status >= 500
+    ? new ProxyError(`${what}, so it cannot reach that server`, 'destination_unavailable')
+    : new ProxyError(
+        `${what}: allow tunnels to that host and port there, or add the host to proxy.except`,
+        'http_request_denied',
+      );
+}
+
+/** Begins a request with Node's client, through the proxy if there is one for its URL. */
+export function requestTo(
+  url: URL,
+  options: RequestOptions & { readonly signal: AbortSignal },
+  proxy: OutgoingProxy | undefined,
+): ClientRequest {
+  const isSecure = url.protocol === 'https:';
+  const request = isSecure ? secureRequest : plainRequest;
+  if (isSecure) trustSystem();
+  if (!proxy?.covers(url)) return request(url, options);
+  const host = hostOf(url);
+  const { ca, servername = isIP(host) ? '' : host, signal } = options;
+  const secured = (socket: Socket) =>
+    connectTls({
+      socket,
+      host,
+      ...(ca ? { ca } : { secureContext: systemContext() }),
+      ...(servername && { servername }),
+    });
+  return request(url, {
+    ...options,
+    agent: undefined,
+    defaultPort: isSecure ? 443 : 80,
+    createConnection(_, done) {
+      proxy.tunnel(host, portOf(url), signal).then(
+        (socket) => done(null, isSecure ? secured(socket) : socket),
+        (error) => done(error, undefined as never),
+      );
+      return undefined;
+    },
+  });
+}
+
+const ignore = (): void => undefined;

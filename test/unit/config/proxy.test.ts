@@ -1,0 +1,35 @@
+import { expect, it } from 'vitest';
+import { loadConfig } from '../../../node/config/config.ts';
+import { OutgoingProxy } from '../../../node/platform/outgoing-proxy.ts';
+
+const load = (env: Record<string, string>) => loadConfig({ env, cwd: '/' }).proxy;
+
+it.each([
+  [{ PRESAGE_PROXY_URL: 'socks5://proxy:1080' }, /proxy\.url.*"http:\/\/proxy\.example\.net:3128"/],
+  [{ PRESAGE_PROXY_URL: 'http://user:sesame@proxy' }, /^(?!.*sesame).*proxy\.url.*file of proxy\.secret/s],
+  [{ PRESAGE_PROXY_EXCEPT: '10.0.0.0/33' }, /proxy\.except.*"10\.0\.0\.0\/8"/],
+  [{ PRESAGE_PROXY_EXCEPT: '.internal' }, /proxy\.except.*"\*\.example\.net"/],
+  [{ PRESAGE_PROXY_SECRET: 'proxy' }, /proxy\.secret.*set proxy\.url too/],
+])('refuses %j', (env, message) => expect(() => load(env)).toThrow(message));
+
+it('has no proxy by default, and makes exceptions only of whole labels and of addresses', () => {
+  expect(load({ https_proxy: 'http://proxy' }).url).toBeUndefined();
+  const { except } = load({ PRESAGE_PROXY_EXCEPT: 'A.test,*.internal,10.0.0.0/8,fd00::/8' });
+  const proxy = new OutgoingProxy({ url: 'http://proxy', except });
+  const hosts = [
+    'a.test.',
+    'ba.test',
+    'x.y.internal',
+    'xinternal',
+    '10.1.2.3',
+    '10.1.2.3.test',
+    '[fd00::1]',
+    '[::1]',
+  ];
+  expect(hosts.filter((host) => proxy.covers(new URL(`http://${host}`)))).toEqual([
+    'ba.test',
+    'xinternal',
+    '10.1.2.3.test',
+    '[::1]',
+  ]);
+});
