@@ -90,7 +90,6 @@ export const preloadStart = method({
     files: v.optional(files),
     draft: v.optional(draft),
     index: v.optional(text('URL of a list or an index that names the files')),
-    segments: v.optional(boolean('Whether HLS and DASH playlists stand for their whole films'), false),
     at: v.optional(instant('Deadline')),
     region: v.optional(text('Only the PoPs of this region')),
     keepMs: v.optional(
@@ -99,6 +98,7 @@ export const preloadStart = method({
     ),
     dryRun: v.optional(boolean('Whether to only check storage and bandwidth'), false),
     force: v.optional(boolean('Whether to start even if a PoP has no room'), false),
+    segments: v.optional(boolean('Whether HLS and DASH playlists stand for their whole films'), false),
   }),
   result: v.object({
     ...preloadFields,
