@@ -43,7 +43,8 @@ const params = v.strictObject({
     300_000,
   ),
   limit: v.optional(integer(1, TOP_ROWS_MAX, 'Maximum number of rows'), 20),
-  of: v.optional(choice(SUBJECTS, 'What to rank; `match` then applies to its names'), 'urls'),
+  // The command would send a default, which a daemon of an earlier release refuses.
+  of: v.optional(choice(SUBJECTS, 'What to rank, by default `urls`; `match` applies to its names')),
 });
 
 const result = v.object({
