@@ -28,14 +28,11 @@ export const FLAGS = {
     'plain, or range for "Range: bytes=0-", with commas (plain). A replica is first requested at the parent.',
   rounds: 'number of rounds, whose medians are reported (3)',
   mib: 'MiB for each round and case (80)',
-  warm: 'MiB for each way before the first round (160)',
+  warm: 'MiB for each case before the first round (160)',
   with: 'further checkouts to measure, with commas',
   only: 'the contenders to run, with commas: nginx, floor, presage, or the name of a checkout',
   flags: 'further flags of the PoPs, as in --flags="--mirror-bandwidth 1GiB/s"',
 };
-
-/** Largest file of the warm-up, so that each way runs often enough for V8 to compile it. */
-const WARM_BYTES_MAX = 16 * MIB;
 
 function chosen<T extends string>(flag: string, text: string, known: readonly T[]): T[] {
   const unknown = text.split(',').find((name) => !known.includes(name as T));
@@ -110,6 +107,6 @@ async function warmUp(contenders: readonly Contender[], cases: readonly Case[], 
     for (const { memberFor, newFile } of contenders)
       for (let count = 0; count < 10; count += 1)
         await memberFor(way).clients.download(0, newFile(10_000, way), 'plain');
-  for (const one of cases.filter(({ size }) => size === cases[0]?.size))
-    await playRound(contenders, { ...one, size: Math.min(one.size, WARM_BYTES_MAX) }, mib);
+  // Play each case once, because files in one piece and in slices run different code, which V8 has yet to compile.
+  for (const one of cases) await playRound(contenders, one, mib);
 }

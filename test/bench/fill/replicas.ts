@@ -19,8 +19,13 @@ function blobsOf({ dataDir }: Daemon): string[] {
   return shards.flatMap((shard) => readdirSync(join(root, shard)));
 }
 
-const bytesOf = (blobs: readonly string[]): number =>
-  sum(blobs.map((name) => Number.parseInt(name.split('.')[1] ?? '', 36)));
+/** Returns a count of the bytes in the blobs that a PoP stores from now on. For a rival, it stays 0. */
+export function countNewBytes(pop: Daemon | undefined): () => number {
+  if (!pop) return () => 0;
+  const known = new Set(blobsOf(pop));
+  const sizeOf = (name: string) => (known.has(name) ? 0 : Number.parseInt(name.split('.')[1] ?? '', 36));
+  return () => sum(blobsOf(pop).map(sizeOf));
+}
 
 const urlOf = ({ path }: File): string => `https://${HOST}${path}`;
 
@@ -28,8 +33,12 @@ const urlOf = ({ path }: File): string => `https://${HOST}${path}`;
  * Lets the member copy files, and returns once it stores them, in one piece or as slices. A PoP acts on announcements only
  * every few seconds, so `onStart` is called when it opens the first file.
  */
-export async function replicate(pop: Daemon, files: readonly File[], onStart: () => void): Promise<void> {
-  const before = new Set(blobsOf(pop));
+export async function replicate(
+  pop: Daemon,
+  files: readonly File[],
+  newBytes: () => number,
+  onStart: () => void,
+): Promise<void> {
   const watchers = ['temp', 'partial'].map((area) =>
     watch(join(pop.dataDir, 'blobs', area), () => {
       unwatch();
@@ -46,7 +55,7 @@ export async function replicate(pop: Daemon, files: readonly File[], onStart: ()
       await pop.rpc('announce', { url: urlOf(file), at: Date.now(), region: 'r1', check: false });
     await until(
       `the member in ${pop.dataDir} stores its replicas`,
-      () => bytesOf(blobsOf(pop).filter((name) => !before.has(name))) >= wanted,
+      () => newBytes() >= wanted,
       START_MS + wanted / RATE_MIN,
     );
   } finally {

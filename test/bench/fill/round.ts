@@ -4,7 +4,7 @@ import { mainThreadSeconds, runSeconds } from '../processes.ts';
 import { median } from '../statistics.ts';
 import { type File, inLanes, type RequestKind, type Waits } from './clients.ts';
 import type { Cache, Contender, Way } from './contenders.ts';
-import { cancel, replicate } from './replicas.ts';
+import { cancel, countNewBytes, replicate } from './replicas.ts';
 
 export const MIB = 1024 * 1024;
 /** Most files of one round of replicas. */
@@ -77,6 +77,7 @@ export async function playRound(
     member: memberFor(way),
     files: Array.from({ length: count }, () => newFile(size, way)),
     waits: [] as Waits[],
+    newBytes: countNewBytes(memberFor(way).pop),
   }));
   /** A lane begins its next file once all contenders have finished the last, so a drift of the machine hits them alike. */
   const downloadInStep = async (role: keyof Costs) => {
@@ -92,8 +93,9 @@ export async function playRound(
   if (way === 'replica') await downloadInStep('parent');
   const metered = await Promise.all(
     players.map(async (player) => {
-      const member = await meterOf(player.member, count * size);
-      const parent = await meterOf(player.parent, count * size);
+      // Leave out what the member has already copied, because it has seen the demand at its parent.
+      const bytes = count * size - player.newBytes();
+      const [member, parent] = [await meterOf(player.member, bytes), await meterOf(player.parent, bytes)];
       return {
         ...player,
         start: () => Promise.all([member.start(), parent.start()]),
@@ -119,9 +121,11 @@ export async function playRound(
   const firstPop = Promise.withResolvers<void>();
   if (!players.some(({ member }) => member.pop)) firstPop.resolve();
   const costs = await Promise.all(
-    metered.map(async ({ member, parent, files, start, stop }) => {
+    metered.map(async ({ member, parent, files, newBytes, start, stop }) => {
       if (member.pop)
-        await replicate(member.pop, files, () => firstPop.resolve(void start())).finally(firstPop.resolve);
+        await replicate(member.pop, files, newBytes, () => firstPop.resolve(void start())).finally(
+          firstPop.resolve,
+        );
       else {
         await firstPop.promise.then(start);
         await inLanes(count, (lane, index) => member.clients.head(lane, files[index] as File));
