@@ -20,7 +20,7 @@ class SlowFirst extends BaseSequencer {
 }
 
 /** Integration tests that replace modules. */
-const ISOLATED = ['http/{extents-without-libc,origin-connections}', 'p2p/network/releases'].map(
+const ISOLATED = ['http/{extents-without-libc,origin-connections,reused-buffers}', 'p2p/network/releases'].map(
   (files) => `test/integration/${files}.test.ts`,
 );
 

@@ -16,6 +16,8 @@ const BUSY_BYTES = 96 * MIB;
 /** An HTTP thread also holds prepared responses and cached bodies. */
 const HTTP_THREAD_BYTES = 96 * MIB;
 const THREADS_MAX = 64;
+/** More would wait for the main thread. */
+const HASH_THREADS_MAX = 4;
 /** Memory for garbage, and for growth between two measurements. V8 grows in steps of tens of megabytes. */
 const RESERVE = { share: 0.2, leastBytes: 96 * MIB };
 /** Size of a cache that the operator has not set: at least `leastBytes`, plus a share of the remaining memory. */
@@ -50,9 +52,11 @@ export function httpWorkers(sizes: Sizes, cores: number, totalBytes: number): nu
   return Math.max(0, Math.min(Math.max(1, cores - 1), fitting, THREADS_MAX));
 }
 
-/** Whether a busy member has the memory for a thread that only saves time. */
-export const hasRoomForThread = (sizes: Sizes, totalBytes: number): boolean =>
-  leastMemory(sizes) + BUSY_BYTES + THREAD_BYTES <= totalBytes;
+/** Returns the maximum number of threads that hash. They only save time, so a busy member must have the memory for them. */
+export function hashThreads(sizes: Sizes, cores: number, totalBytes: number): number {
+  const fitting = Math.floor((totalBytes - leastMemory(sizes) - BUSY_BYTES) / THREAD_BYTES);
+  return Math.max(0, Math.min(Math.ceil(cores / 2), fitting, HASH_THREADS_MAX));
+}
 
 /** Returns the maximum size of a cache that is not set. In `smallest`, these caches have `LEAST_CACHE_BYTES`. */
 export function fittedCacheBytes(key: string, smallest: Sizes, totalBytes: number): number {

@@ -156,6 +156,7 @@ export function createEdge(
   edge.children = serveChildren({
     ...edge.forChildren,
     streams,
+    transfers: pop.transfers,
     sites,
     audience,
     purges,

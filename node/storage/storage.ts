@@ -36,9 +36,9 @@ import { TextRecords } from '../../protocol/routing/text-record.ts';
 import { OwnAudience } from '../../protocol/sites/audience.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { Identity } from '../cluster/identity.ts';
-import { machineBytes } from '../config/cgroups.ts';
+import { machineBytes, usableCores } from '../config/cgroups.ts';
 import type { Config } from '../config/config.ts';
-import { hasRoomForThread } from '../config/memory.ts';
+import { hashThreads } from '../config/memory.ts';
 import { trackedResources } from '../config/tracked.ts';
 import type { BlobPlace } from './blobs/chunk-file.ts';
 import { diskError } from './blobs/files.ts';
@@ -196,7 +196,7 @@ export async function openStoreFiles(
   const sizes = {
     memoryBytes: Math.floor(storage.memory * (1 - SMALL_SHARE)),
     maxObjectBytes: storage.maxObject,
-    hashesInThread: hasRoomForThread(config, config.memory.total ?? machineBytes()),
+    hashThreads: hashThreads(config, usableCores(), config.memory.total ?? machineBytes()),
   };
   return {
     disks,

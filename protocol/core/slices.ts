@@ -1,4 +1,5 @@
 import type { Key16, ResourceKey } from './ids.ts';
+import { memoized } from './memoized.ts';
 import type { Replica } from './replica.ts';
 
 /** Size of a slice, bytes. It equals that of a chunk, so a slice travels in one request. */
@@ -86,13 +87,17 @@ export const rangeOfSlice = ({ file, index }: Slice): { readonly start: number; 
 
 /** Returns the key of a slice. It contains all that another PoP needs to request the slice from the origin. */
 export function sliceKey({ file: { key, size, validator, coding, variant }, index }: Slice): ResourceKey {
-  const version = Buffer.from(`${validator}\n${coding}\n${variant}`).toString('base64url');
-  return `${key}#${index}.${size}.${version}` as ResourceKey;
+  return `${key}#${index}.${size}.${encoded(`${validator}\n${coding}\n${variant}`)}` as ResourceKey;
 }
 
+const encoded = memoized((version) => Buffer.from(version).toString('base64url'));
+
 /** The inverse of `sliceKey`. Returns undefined for any other key. */
-export function sliceOf(key: string): Slice | undefined {
-  const [, name, index, size, version] = (key.includes('#') && SLICE_KEY.exec(key)) || [];
+export const sliceOf = (key: string): Slice | undefined => (key.includes('#') ? parsed(key) : undefined);
+
+/** Each step of a fill asks whether its key is that of a slice. */
+const parsed = memoized((key): Slice | undefined => {
+  const [, name, index, size, version] = SLICE_KEY.exec(key) ?? [];
   if (version === undefined) return undefined;
   const [, validator, coding, variant = ''] =
     VERSION.exec(Buffer.from(version, 'base64url').toString()) ?? [];
@@ -101,7 +106,7 @@ export function sliceOf(key: string): Slice | undefined {
   const slice = { file, index: Number(index) };
   const { start, end } = rangeOfSlice(slice);
   return start < end && sliceKey(slice) === key ? slice : undefined;
-}
+});
 
 /** Returns the key of the file for that of a slice, and any other key unchanged. */
 export const fileKeyOf = (key: ResourceKey): ResourceKey => sliceOf(key)?.file.key ?? key;

@@ -49,11 +49,16 @@ const childRequest = record({
 /** A GET that a child leaves to its parent, as the origin would get it before `rewrite` and `requestHeaders`. */
 export type ChildRequest = Value<typeof childRequest>;
 
-const childCall = record({
+const CALL_3 = {
   id: uint(),
   /** The position in the body from which the parent must wait for the next call. */
   until: uint(),
   request: optional(childRequest),
+};
+const childCall = record({
+  ...CALL_3,
+  /** The child's open body link to this parent; see `BodyLinks`. */
+  link: optional(uint()),
 });
 /** Starts a response, or lets an open one continue. The child chooses the id. */
 export type ChildCall = Value<typeof childCall>;
@@ -61,6 +66,8 @@ export type ChildCall = Value<typeof childCall>;
 const notice = variants('kind', {
   /** Precedes the bytes that the parent has from other PoPs. */
   sources: { pops: rows(popId, SOURCES_MAX) },
+  /** All further parts come on this body link. */
+  link: { tag: v.literal('link'), link: uint() },
   head: {
     /** Below 200 for an interim response. */
     status: v.pipe(uint(999), v.minValue(102)),
@@ -103,17 +110,30 @@ export function decodePart(bytes: Uint8Array): ParentPart {
     : PARENT_NOTICE.decode(bytes);
 }
 
-/**
- * Streams the response to a miss from the cache of a parent. Like the site's setting, it is named `shield`. A child
- * cannot confirm such a response, so this protocol and `ORIGIN_TIME_PROTOCOL` are replaced with each `SHARING_RULES`.
- */
-export const PARENT_PROTOCOL = streamProtocol({
+const PARENT_PROTOCOL_3 = {
   name: 'shield',
   id: '/presage/shield/3',
   concurrency: 2 * RESPONSES_MAX,
   partBytes: Math.max(PIECE.length + PIECE_BYTES, PARENT_NOTICE.maxBytes),
-  request: messageCodec('child call', childCall),
+  request: messageCodec('child call', record(CALL_3)),
   reply: messageCodec('end of a response', v.union([v.pipe(text(12), v.picklist(DISCARDED)), replicaFields])),
+};
+
+/** The version from which a parent accepts body links. */
+export const LINKING_PROTOCOL = {
+  ...PARENT_PROTOCOL_3,
+  id: '/presage/shield/4',
+  request: messageCodec('child call', childCall),
+};
+
+/**
+ * Streams the response to a miss from the cache of a parent. Like the site's setting, it is named `shield`. A child
+ * cannot confirm such a response, so all versions of this protocol and of `ORIGIN_TIME_PROTOCOL` are replaced with each
+ * `SHARING_RULES`.
+ */
+export const PARENT_PROTOCOL = streamProtocol<ChildCall, ParentEnd>({
+  ...LINKING_PROTOCOL,
+  older: [PARENT_PROTOCOL_3],
 });
 
 /** The least time to the first byte of a site's origin, ms: that of a PoP, and that of all PoPs in its place. */

@@ -45,7 +45,9 @@ export class Turns {
     do {
       const startedAt = this.#clock.monotonic();
       await this.#yieldTurn();
-      this.#credit += Math.min(most, Math.max(least, perMs * (this.#clock.monotonic() - startedAt)));
+      const share = Math.min(most, Math.max(least, perMs * (this.#clock.monotonic() - startedAt)));
+      // Forget what the last turn has overdrawn. After a large piece, the loop would spin through many empty turns.
+      this.#credit = Math.max(0, this.#credit) + share;
       while (this.#credit > 0) {
         const next = this.#waiting.shift();
         if (!next) break;

@@ -34,6 +34,10 @@ export class Backlog {
     );
   }
 
+  get isHalfFull(): boolean {
+    return this.#bytes >= this.#limit.max / 2;
+  }
+
   /** Whether another response may be stored. Counts a refusal. */
   accepts(length: number | undefined): boolean {
     const memory = this.#memory;

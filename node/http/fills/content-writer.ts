@@ -6,15 +6,8 @@ import {
   PIECE_BYTES,
   type StoreOptions,
 } from '../../../protocol/core/ports/blobs.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { MAX_BODY_BYTES } from '../../../protocol/core/ports/entries.ts';
 import type { FetchedResponse } from '../../../protocol/core/replica.ts';
-
-/**
- * Time for which bytes in the middle of a body wait for more, real ms. Each write wakes all readers, and a socket delivers
- * only a few packets at a time. The first and the last bytes never wait, nor does a body of unknown length.
- */
-const GATHER_MS = 20;
 
 /**
  * Collects a response body for the store: in memory up to `MAX_BODY_BYTES`, otherwise as a blob. A body of one piece is
@@ -24,26 +17,14 @@ export class ContentWriter {
   readonly #blobs: Pick<Blobs, 'create'>;
   readonly #options: StoreOptions;
   readonly #follower: Follower | undefined;
-  readonly #clock: Clock;
-  readonly #size: number;
   #pieces: Uint8Array[] = [];
   #length = 0;
-  #written = 0;
-  #cancelFlush: (() => void) | undefined;
   #blob: BlobWriter | undefined;
 
-  /** `size` is that of the body, if it is known. */
-  constructor(
-    { blobs, clock }: { readonly blobs: Pick<Blobs, 'create'>; readonly clock: Clock },
-    options: StoreOptions,
-    size = 0,
-    follower?: Follower,
-  ) {
+  constructor(blobs: Pick<Blobs, 'create'>, options: StoreOptions, follower?: Follower) {
     this.#blobs = blobs;
     this.#options = options;
     this.#follower = follower;
-    this.#clock = clock;
-    this.#size = size;
   }
 
   /** Whether the bytes go to a file that the follower can read. */
@@ -52,25 +33,17 @@ export class ContentWriter {
   }
 
   get #isShort(): boolean {
-    return Math.max(this.#length, this.#size) <= PIECE_BYTES;
+    return Math.max(this.#length, this.#options.size ?? 0) <= PIECE_BYTES;
   }
 
   /** See `BlobWriter.write`. */
   write(bytes: Uint8Array): Promise<void> | undefined {
     this.#length += bytes.length;
     this.#pieces.push(bytes);
-    if (this.#isShort) return undefined;
-    const isDue = !this.isFollowed || this.#length >= Math.min(this.#size, this.#written + PIECE_BYTES);
-    if (isDue) return this.#flush();
-    // The next write reports a failure again.
-    this.#cancelFlush ??= this.#clock.after(GATHER_MS, () => void this.#flush()?.catch(() => undefined));
-    return undefined;
+    return this.#isShort ? undefined : this.#flush();
   }
 
   #flush(): Promise<void> | undefined {
-    this.#cancelFlush?.();
-    this.#cancelFlush = undefined;
-    this.#written = this.#length;
     try {
       this.#blob ??= this.#blobs.create(this.#options, this.#isShort ? undefined : this.#follower);
     } catch (error) {
@@ -94,7 +67,6 @@ export class ContentWriter {
 
   /** Never rejects. */
   async abort(): Promise<undefined> {
-    this.#cancelFlush?.();
     await this.#blob?.abort().catch(() => undefined);
   }
 }

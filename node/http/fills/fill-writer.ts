@@ -91,7 +91,7 @@ export class FillWriter {
   /** Streams the body from the origin to both the clients and the store. */
   async #pump(
     fill: Fill,
-    { resolved, lines, source, isBackground, beforeStore, model, stored: former }: FillRequest,
+    { resolved, lines, source, isBackground, beforeStore, awaitRun, model, stored: former }: FillRequest,
     { response, ticket, parent, requestedAt, receivedAt, silence: ofDownload }: Fetched,
     { headers, variant, file, end }: Pick<Streaming, 'headers' | 'variant' | 'file' | 'end'>,
     body: StreamingBody,
@@ -104,16 +104,12 @@ export class FillWriter {
     const follower = end === 'certain' ? body : undefined;
     const options = {
       encrypted: resolved.site.private,
+      size: response.length,
       isUnsized: response.length === undefined,
       // A preload must not fail because of other downloads.
       optionalBytes: isBackground ? undefined : response.length,
     };
-    let writer: ContentWriter | undefined = new ContentWriter(
-      this.#context.deps,
-      options,
-      response.length,
-      follower,
-    );
+    let writer: ContentWriter | undefined = new ContentWriter(this.#context.deps.blobs, options, follower);
     let aborted: Promise<undefined> | undefined;
     const stopStoring = (error?: unknown): void => {
       if (error) this.notStored(resolved, error);
@@ -176,6 +172,9 @@ export class FillWriter {
     if (!isPaced && !parent)
       fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);
     if (beforeStore && body.fitsMemory) await beforeStore({ headers, read: () => bytesOf(body.read()) });
+    const run = awaitRun?.();
+    // Store at once if many bodies wait. A full backlog would keep further ones out of the store.
+    if (run && !this.backlog.isHalfFull) await run;
     // Readers that have fallen behind the memory window need the blob, even if it is outdated.
     if (fill.invalidated && body.fitsMemory) {
       stopStoring(new PresageError('CONTENT_FENCED'));

@@ -26,6 +26,7 @@ import type { RequestLines } from '../semantics/vary.ts';
 import type { End } from './endless.ts';
 import type { Lock } from './lock.ts';
 import type { Purpose } from './purposes.ts';
+import type { AwaitRun } from './slices/runs.ts';
 import type { StreamingBody } from './streaming-body.ts';
 import type { Waiters } from './waiters.ts';
 
@@ -46,8 +47,8 @@ export class Fill {
   isOwnRequest = false;
   /** Whether a client's reply has passed the body on to the prefetcher. */
   isScanned = false;
-  /** Set if the fill may wait for a parent. */
-  route: ParentRoute | undefined;
+  /** Returns the way through a parent, if the fill may wait for one. */
+  route: () => ParentRoute | undefined = () => undefined;
   /** Set once `outcome` has resolved. Requests that join later must check the age of the response. */
   result: FillOutcome | undefined;
   /** Holders that were passed over for a faster way. */
@@ -169,6 +170,8 @@ export interface FillDetails {
   /** A response with the only body that may be stored, and the value of `CLEARED_FIELD` for it. */
   readonly model?: Pick<StoredResponse, 'status' | 'file' | 'bodyId'>;
   readonly clearance?: string | undefined;
+  /** Set for a slice that is stored together with others. */
+  readonly awaitRun?: AwaitRun | undefined;
   /** Delays the storing of a response from the origin. Until then, clients get the previous one while it is fresh. */
   readonly beforeStore?: (content: Content) => Promise<unknown>;
 }

@@ -156,7 +156,7 @@ export class Fills {
   join(request: FillRequest): Joined {
     const mayJoin = !request.uncollapsed && PURPOSES[request.purpose].collapsing === 'join';
     const fill = mayJoin ? this.find(request) : undefined;
-    if (!fill || (request.isForChild && fill.route)) return { fill: this.#start(request), leader: true };
+    if (!fill || (request.isForChild && fill.route())) return { fill: this.#start(request), leader: true };
     fill.waiters.add(request.requester);
     if (!request.replication) fill.hurry();
     if (!turnOf(request)) fill.waiters.unawaited.abort(ABANDONED);
@@ -216,7 +216,13 @@ export class Fills {
       lock,
     );
     if (request.staleIfError) void fill.late.promise.then(() => this.#goOn(fill));
-    fill.route = this.#upstream.routeOf(request);
+    // Choose the route of a slice only on demand. Most are cut from an open response, and need none.
+    fill.route = () => {
+      const route = this.#upstream.routeOf(request);
+      fill.route = () => route;
+      return route;
+    };
+    if (!sliceOf(request.resolved.key)) fill.route();
     if (isAhead(request)) this.#context.deps.fetchingAhead?.(fill.key16, fetchedAhead(fill));
     if (!request.replication) fill.hurry();
     if (!request.uncollapsed && !lock) this.#publish(fill, this.nameOf(request));

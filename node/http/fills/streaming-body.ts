@@ -3,7 +3,7 @@ import type { BlobHash } from '../../../protocol/core/ids.ts';
 import type { Blobs, Follower } from '../../../protocol/core/ports/blobs.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Extent, Piece } from '../../../protocol/core/ports/extents.ts';
-import { recycle } from '../messages/piece-pool.ts';
+import { recycle } from '../../platform/piece-pool.ts';
 import { Silence } from '../messages/silence.ts';
 import { STALLED } from '../origins/body-reader.ts';
 import type { Fields } from '../semantics/fields.ts';
@@ -12,8 +12,11 @@ import type { Fields } from '../semantics/fields.ts';
 export const WINDOW_BYTES = 1024 * 1024;
 /** Size up to which a body is fetched at full speed, bytes. Larger ones follow their fastest client, as slices do. */
 export const EAGER_BYTES_MAX = 8 * 1024 * 1024;
-/** Time for which readers wait for a write before they take its bytes from memory, real ms. */
-const WRITE_MS = 50;
+/**
+ * Time for which readers wait for a write before they take its bytes from memory, real ms. That is for a disk that hangs.
+ * If a write only waits for the processor, the copies would add to the overload.
+ */
+const WRITE_MS = 250;
 
 /**
  * A response body that any number of clients can read while it is being stored. They follow its file, and a piece stays

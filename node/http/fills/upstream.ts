@@ -141,7 +141,7 @@ export class Upstream {
       return sent === request ? obtained : { ...(await obtained), sent };
     }
     // Only the origin itself can settle a doubt.
-    fill.route = undefined;
+    fill.route = () => undefined;
     const head = async () => this.#send(sent, [], fill, 'HEAD');
     const proven = await this.#auditor.verify(fill, sent, suspect.replica, head);
     return proven
@@ -262,11 +262,12 @@ export class Upstream {
       stored && !slice ? this.#parts.revalidations.conditionsFor(stored, deps.demand.now()) : [];
     // A revalidation costs the origin no body, and a 304 from a parent would leave no trace in the provenance.
     // But a slice whose pull has failed streams from the parent, which may only be busy.
-    const route = conditions.length > 0 || request.purpose === 'refresh' ? undefined : fill.route;
-    const send = (fields: Fields) =>
-      route
+    const send = (fields: Fields) => {
+      const route = conditions.length > 0 || request.purpose === 'refresh' ? undefined : fill.route();
+      return route
         ? this.#sendBy(route, request, fields, fill)
         : this.#send(request, [...conditions, ...fields], fill);
+    };
     if (slice) return this.#parts.slicer.fetchSlice(slice, request, fill, send);
     if (request.ownRange) return this.#parts.slicer.fetchOwnRange(request, request.ownRange, send);
     if (extentOf(request) === 'head') return this.#parts.slicer.fetchHead(request, send);
@@ -382,7 +383,8 @@ export class Upstream {
     hooks: PeerHooks,
   ): ReturnType<PeerFill['fill']> {
     const { metrics, clock } = this.#context.deps;
-    const { pace, awaited, route } = fill;
+    const { pace, awaited } = fill;
+    const route = fill.route();
     const { purpose, resolved, source, younger, headers } = request;
     const controller = new AbortController();
     const { signal } = fill.waiters;
@@ -405,6 +407,7 @@ export class Upstream {
         // Copies that can wait come from the nearest holder, which spares the parent's uplink.
         endsAtParent: route?.isHeld && !PURPOSES[purpose].isBulk && !isPulledFromParent(request),
         onBehalf: route && isPulledFromParent(request) ? { parents: route.pops, headers } : undefined,
+        beforeStore: request.awaitRun,
         ...hooks,
         ...(younger && { variant: younger.variant, maxAgeMs: younger.maxAgeMs }),
         ...(pace && { pace }),

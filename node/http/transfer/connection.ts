@@ -12,13 +12,13 @@ const HEAD_MAX = 8 * 1024;
 const STATUS_LINE = 'HTTP/1.1 ';
 /** Longest body of an error response, bytes. */
 const ERROR_MAX = 1024;
-const CONNECT_MS = 3_000;
+export const CONNECT_MS = 3_000;
 /** Number of concurrent chunk writes at which the connection stops reading (backpressure). */
 const WRITING_MAX = 4;
 /** An unused connection is closed after this time, ms. A new one takes two round trips, and several more to get fast. */
 const IDLE_MS = 30 * 60_000;
 /** Silence after which TCP probes a connection, ms. Firewalls forget quiet ones. */
-const PROBE_MS = 30_000;
+export const PROBE_MS = 30_000;
 
 export interface TransferTimeouts {
   /** Maximum time without data while a request is pending, ms. */

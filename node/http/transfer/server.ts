@@ -37,6 +37,8 @@ interface ServerDeps {
   /** Returns the file of a blob that this PoP is still fetching. */
   readonly partial: (content: BlobHash) => Promise<ChunkFile> | undefined;
   arriving(content: BlobHash): ArrivingChunk | undefined;
+  /** Takes over a connection; see `body-links/links.ts`. */
+  serveLink(child: PopId, link: number, connection: ServedTransfer): void;
   readonly buffers: ChunkBuffers;
   readonly metrics: Metrics;
 }
@@ -159,6 +161,13 @@ export class TransferServer {
   readonly #send = async (head: Head, connection: ServedTransfer): Promise<void> => {
     const fingerprint = this.#authenticate(connection.socket);
     if (fingerprint === undefined) throw new PresageError('TRANSFER_IDENTITY');
+    const [, link] = (head.method === 'GET' && /^\/bodies\/(\d{1,15})$/.exec(head.target)) || [];
+    const [child] = (link && [...this.#peers].find(([, one]) => one === fingerprint)) || [];
+    if (child) {
+      this.#deps.serveLink(child, Number(link), connection);
+      // Answer no further request, whose response would corrupt the frames.
+      return new Promise((closed) => connection.socket.once('close', closed));
+    }
     const content = head.target.slice(1);
     if (head.method !== 'GET' || !isBlobHash(content)) throw new PresageError('HTTP_MALFORMED');
     const token = /^Bearer ([\w-]{1,64})$/.exec(fieldOf(head, 'authorization') ?? '')?.[1] ?? '';

@@ -1,4 +1,4 @@
-import { parentPort } from 'node:worker_threads';
+import { type MessagePort, parentPort } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
@@ -9,6 +9,7 @@ import type { Endpoint } from '../../config/units.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
 import { ChunkFile } from '../../storage/blobs/chunk-file.ts';
 import { ArrivingChunk } from './arriving-chunk.ts';
+import { LinkEnds } from './body-links/ends.ts';
 import { ChunkBuffers } from './buffers.ts';
 import { PeerConnection } from './connection.ts';
 import { type ServerOptions, TransferServer } from './server.ts';
@@ -50,15 +51,20 @@ export class TransferThread {
   readonly #links = new Map<PopId, Set<Link>>();
   #options: ServerOptions | undefined;
   #server: TransferServer | undefined;
+  #bodies: LinkEnds | undefined;
 
   /** Serves peers at an address; returns the port. */
   async start(
     options: ServerOptions,
     peers: readonly TransferPeer[],
     listen: Endpoint | undefined,
+    bodyPort: MessagePort,
   ): Promise<number | TransferFailure> {
     this.#options = options;
+    const bodies = new LinkEnds(bodyPort, options.certificate, (pop) => this.#peers.get(pop));
+    this.#bodies = bodies;
     this.#server = new TransferServer(options, {
+      serveLink: (child, link, connection) => bodies.serve(child, link, connection),
       buffers: this.#buffers,
       metrics: this.#records.metrics,
       arriving: (content) => this.#arriving.get(content),
@@ -129,7 +135,7 @@ export class TransferThread {
 
   close(): void {
     this.#server?.close();
-    for (const pop of this.#links.keys()) this.#disconnect(pop);
+    for (const pop of this.#peers.keys()) this.#disconnect(pop);
   }
 
   async #fetch(
@@ -222,6 +228,7 @@ export class TransferThread {
     for (const { opening } of this.#links.get(pop) ?? [])
       opening.then((connection) => connection.close()).catch(() => undefined);
     this.#links.delete(pop);
+    this.#bodies?.disconnect(pop);
   }
 }
 

@@ -1,4 +1,5 @@
 import { randomBytes, X509Certificate } from 'node:crypto';
+import { transfer } from 'comlink';
 import type { TransferRecord } from '../../../protocol/cluster/membership/peer-record.ts';
 import { coded, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash, PopId } from '../../../protocol/core/ids.ts';
@@ -11,6 +12,7 @@ import type { Endpoint } from '../../config/units.ts';
 import { publishReport } from '../../platform/thread-report.ts';
 import { startThread } from '../../platform/threads.ts';
 import type { BlobPlace } from '../../storage/blobs/chunk-file.ts';
+import { ThreadBodyLinks } from './body-links/links.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
 import type { ServerOptions } from './server.ts';
 import type { TransferPeer, TransferThread } from './thread.ts';
@@ -55,6 +57,7 @@ export const startTransferThread = (): Thread<TransferThread> =>
 /** The main thread's interface to the transfer thread. */
 export class HttpsTransfers implements Transfers {
   readonly fingerprint: string;
+  readonly bodies: ThreadBodyLinks;
   readonly #options: ServerOptions;
   readonly #deps: TransferDeps;
   readonly #peers = new Map<PopId, TransferPeer>();
@@ -69,6 +72,7 @@ export class HttpsTransfers implements Transfers {
     this.#options = { ...options, secret: Uint8Array.from(randomBytes(32)) };
     this.#listen = listen;
     this.#deps = deps;
+    this.bodies = new ThreadBodyLinks(deps.metrics);
     this.fingerprint = fingerprintOf(new X509Certificate(options.certificate.certificate));
   }
 
@@ -158,7 +162,11 @@ export class HttpsTransfers implements Transfers {
     const listen = this.#listen;
     const thread = (this.#deps.startThread ?? startTransferThread)();
     this.#thread = thread;
-    const port = await thread.remote.start(this.#options, [...this.#peers.values()], listen).catch(coded);
+    const bodies = this.bodies.attach();
+    thread.died.catch(() => this.bodies.detach());
+    const port = await thread.remote
+      .start(this.#options, [...this.#peers.values()], listen, transfer(bodies, [bodies]))
+      .catch(coded);
     if (typeof port === 'object') {
       this.#thread = undefined;
       await thread.terminate();

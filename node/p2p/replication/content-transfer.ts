@@ -36,6 +36,8 @@ export interface ContentTransferOptions {
   readonly pace?: ((bytes: number) => Promise<void>) | undefined;
   /** Resolves when a client starts to wait. Chunks are then fetched in order. */
   readonly awaited?: Promise<void> | undefined;
+  /** Delays the end of the blob, whose chunks can be read in the meantime. */
+  readonly beforeStore?: (() => Promise<void>) | undefined;
   /** See `Transfers.fetch`. */
   readonly forwardable?: (() => void) | undefined;
   /** Called when a holder has sent a chunk with the wrong hash. */
@@ -109,6 +111,7 @@ export class ContentTransfer {
         await Promise.race(active);
         if (transfer.begun) this.#begun.resolve();
       }
+      await this.#options.beforeStore?.();
       await assembler.finish();
     } catch (error) {
       await Promise.allSettled(active);

@@ -93,6 +93,8 @@ export interface Pull extends Waiter {
   readonly file?: ResourceKey;
   /** Resolves when `bytes` more may be requested. Absent if a client caused the pull. */
   readonly pace?: (bytes: number) => Promise<void>;
+  /** See `ContentTransferOptions.beforeStore`. */
+  readonly beforeStore?: (() => Promise<void>) | undefined;
 }
 
 /** PoPs that store a blob, starting with the one that made the offer. */
@@ -399,7 +401,7 @@ export class Puller {
   }
 
   #transfer(
-    { source, pace, awaited }: Pull,
+    { source, pace, awaited, beforeStore }: Pull,
     content: OfferedContent,
     { body, receivers }: OfferedReplica,
     holders: Holders,
@@ -420,6 +422,7 @@ export class Puller {
       signal,
       pace,
       awaited,
+      beforeStore,
       encrypted: this.#isPrivate(replica),
       forwardable: this.#bulkPulls.get(key16)?.resolve,
       holders: [...new Set(holders)],

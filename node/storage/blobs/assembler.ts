@@ -30,7 +30,7 @@ import type { WriterHost } from './spool.ts';
 let assemblers = 0;
 
 /** The parts of the store that an assembler uses. */
-export interface AssemblerHost extends Omit<WriterHost, 'cipher' | 'hasher'> {
+export interface AssemblerHost extends Omit<WriterHost, 'cipher' | 'hasher' | 'size'> {
   readonly disk: number;
   /** Returns the cipher for a salt, or for a new random salt. Undefined if the blob is not encrypted. */
   readonly cipherOf: ((salt?: Buffer) => ChunkCipher) | undefined;
@@ -55,6 +55,8 @@ export class ChunkAssembler implements BlobAssembler {
   #waiting: (() => void)[] = [];
   #finishing: Promise<void> | undefined;
   #closed = false;
+  /** Whether no earlier attempt has left the file. If it has one chunk, `ChunkFile` then completes it. */
+  #isNew = false;
 
   private constructor(
     host: AssemblerHost,
@@ -102,6 +104,7 @@ export class ChunkAssembler implements BlobAssembler {
       const present = alreadyCounted > 0 || encrypted ? (await calls.run(() => file.stat())).size : 0;
       const cipher = make && (await calls.run(() => cipherOf(file, present, make)));
       const assembler = new ChunkAssembler(host, manifest, file, cipher, reserved);
+      assembler.#isNew = present === 0;
       for (const index of manifest.chunks.keys()) {
         const shape = { size: manifest.size, encrypted };
         if (chunkPosition(index, encrypted) + storedLength(shape, index) > present) break;
@@ -213,18 +216,22 @@ export class ChunkAssembler implements BlobAssembler {
     }
   }
 
+  async #writeFrame(shape: { readonly size: number; readonly encrypted: boolean }): Promise<void> {
+    const { header, table } = encodeFrame(this.#manifest, this.#cipher?.salt);
+    await writeExactly(this.#file, tablePosition(shape), table);
+    await writeExactly(this.#file, 0, header);
+    if (stampOf(this.#file.fd).size > fileBytes(shape)) await this.#file.truncate(fileBytes(shape));
+  }
+
   async #finish(): Promise<void> {
     if (this.#closed) throw new PresageError('CANCELLED', 'the partial blob was aborted');
     this.#closed = true;
     this.#wake();
     const shape = { size: this.#manifest.size, encrypted: this.#cipher !== undefined };
     try {
-      const { header, table } = encodeFrame(this.#manifest, this.#cipher?.salt);
-      await this.#host.calls.run(async () => {
-        await writeExactly(this.#file, tablePosition(shape), table);
-        await writeExactly(this.#file, 0, header);
-        if (stampOf(this.#file.fd).size > fileBytes(shape)) await this.#file.truncate(fileBytes(shape));
-      });
+      const isFramed =
+        this.#isNew && shape.size <= CHUNK_BYTES && stampOf(this.#file.fd).size === fileBytes(shape);
+      if (!isFramed) await this.#host.calls.run(() => this.#writeFrame(shape));
       const frame = { ...this.#manifest, salt: this.#cipher?.salt };
       await this.#host.commit(frame, this.#host.path, this.#reserved, this.#followed.seal());
     } catch (error) {

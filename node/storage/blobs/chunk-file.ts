@@ -9,7 +9,7 @@ import { isCached } from '../../platform/page-cache.ts';
 import type { DiskCalls } from '../disks/calls.ts';
 import { ChunkCipher, SALT_BYTES } from './cipher.ts';
 import { BlobFiles, diskError, isMissing, readExactly, readInto, writeExactly } from './files.ts';
-import { type BlobName, chunkPosition, HEADER_BYTES, SALT_AT, storedLength } from './format.ts';
+import { type BlobName, chunkPosition, encodeFrame, HEADER_BYTES, SALT_AT, storedLength } from './format.ts';
 
 /** What another thread needs to find and read blobs. */
 export interface BlobPlace {
@@ -146,8 +146,12 @@ export class ChunkFile {
     if (!this.#written) return;
     const stored = this.#cipher?.encrypt(index, bytes) ?? bytes;
     const position = chunkPosition(index, this.#cipher !== undefined);
+    // Write the only chunk of a blob with its header and table, which saves the main thread two calls for each slice.
+    const manifest = { hash: content, size: this.size, chunks: [hash] };
+    const frame = this.size <= CHUNK_BYTES ? encodeFrame(manifest, this.#cipher?.salt) : undefined;
+    const pieces = frame ? [frame.header, stored, frame.table] : [stored];
     await this.#calls
-      .run(() => writeExactly(this.#file, position, stored))
+      .run(() => writeExactly(this.#file, frame ? 0 : position, ...pieces))
       .catch((error) => {
         throw diskError(error, 'writing a chunk');
       });

@@ -2,6 +2,7 @@ import { type FileHandle, mkdir, open, opendir, readdir, rename, rm, stat, unlin
 import { basename, dirname, join } from 'node:path';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { type BlobHash, isBlobHash } from '../../../protocol/core/ids.ts';
+import { totalLength } from '../../../protocol/core/total-length.ts';
 import { callsTo, type DiskCalls, isHang } from '../disks/calls.ts';
 import { DISK_FOLDERS, hasVanished } from '../disks/label.ts';
 import {
@@ -210,12 +211,15 @@ export async function readInto(file: FileHandle, position: number, buffer: Buffe
   }
 }
 
-/** Writes all of `bytes`. On a nearly full disk, a write can be partial and only the next one reports the error. */
-export async function writeExactly(file: FileHandle, position: number, bytes: Uint8Array): Promise<void> {
-  let written = 0;
-  while (written < bytes.length) {
-    const result = await file.write(bytes, written, bytes.length - written, position + written);
-    written += result.bytesWritten;
+/** Writes all `pieces`. On a nearly full disk, a write can be partial and only the next one reports the error. */
+export async function writeExactly(
+  file: FileHandle,
+  position: number,
+  ...pieces: Uint8Array[]
+): Promise<void> {
+  for (let [written, length] = [0, totalLength(pieces)]; written < length; ) {
+    const rest = written === 0 ? pieces : [Buffer.concat(pieces).subarray(written)];
+    written += (await file.writev(rest, position + written)).bytesWritten;
   }
 }
 

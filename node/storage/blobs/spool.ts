@@ -1,7 +1,7 @@
 import { close, open, read, writev } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { promisify } from 'node:util';
-import { PresageError } from '../../../protocol/core/errors.ts';
+import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
 import {
   type BlobWriter,
@@ -14,12 +14,13 @@ import {
 import { Extent, type FileStamp } from '../../../protocol/core/ports/extents.ts';
 import { totalLength } from '../../../protocol/core/total-length.ts';
 import { OpenFile } from '../../platform/open-file.ts';
+import { retain } from '../../platform/piece-pool.ts';
 import type { DiskCalls } from '../disks/calls.ts';
 import type { ArrivingBody, DiskSpace } from '../disks/space.ts';
 import type { ChunkCipher, Sealing } from './cipher.ts';
 import { diskError, withFolder } from './files.ts';
 import { type BlobFrame, encodeFrame, fileBytes, HEADER_BYTES } from './format.ts';
-import type { Hasher } from './hashing/chunk-hasher.ts';
+import type { Hashed, Hasher } from './hashing/chunk-hasher.ts';
 
 /** Bytes that may wait for the disk before the caller has to. A slice never does. */
 const WAITING_BYTES_MAX = CHUNK_BYTES;
@@ -40,6 +41,8 @@ export interface WriterHost {
   failed(error: PresageError): PresageError;
   /** Undefined if the blob is not encrypted. */
   readonly cipher: ChunkCipher | undefined;
+  /** See `StoreOptions.size`. */
+  readonly size?: number | undefined;
   /** Set if the body may be refused, so that it does not evict too much. */
   readonly arriving?: ArrivingBody | undefined;
 }
@@ -57,9 +60,14 @@ export class Spool implements BlobWriter {
   #sealing: Sealing | undefined;
   /** None of these pieces crosses the end of a chunk. */
   #waiting: Uint8Array[] = [];
-  /** Bytes of the body that were taken, and that are written and hashed. */
+  /** Bytes of the body that were taken, that are written, and that are hashed. */
   #size = 0;
   #written = 0;
+  #hashed = 0;
+  /** Resolves when all written bytes are hashed, or after a failure. */
+  #hashing: Promise<void> | undefined;
+  /** Whether the file has its header and its table. */
+  #isComplete = false;
   /** The end of the file. */
   #position = HEADER_BYTES;
   #reserved = 0;
@@ -81,7 +89,8 @@ export class Spool implements BlobWriter {
 
   write(bytes: Uint8Array): Promise<void> | undefined {
     const { maxObjectBytes: limit } = this.#host;
-    if (this.#isClosed) return Promise.reject(new PresageError('INTERNAL', 'write to a finished blob'));
+    if (this.#isClosed || this.#size + bytes.length > (this.#host.size ?? Number.POSITIVE_INFINITY))
+      return Promise.reject(new PresageError('INTERNAL', 'write to a finished blob'));
     if (this.#size + bytes.length > limit)
       this.#failure ??= new PresageError('CONTENT_TOO_LARGE', undefined, { limit });
     if (this.#failure) return Promise.reject(this.#failure);
@@ -102,25 +111,13 @@ export class Spool implements BlobWriter {
     this.#isClosed = true;
     try {
       await this.#writing;
+      await this.#hashing;
       if (this.#failure) throw this.#failure;
-      const { cipher, path } = this.#host;
-      const last = this.#stored(this.#waiting);
-      const hadNothing = this.#written === 0;
-      if (this.#waiting.length > 0) await this.#count(this.#waiting.splice(0));
-      this.#host.hasher.end?.();
-      const chunks = this.#size % CHUNK_BYTES > 0 ? [...this.#chunks, this.#rest] : this.#chunks;
-      const manifest = { hash: blobHashOf(this.#size, chunks), size: this.#size, chunks };
-      const { header, table } = encodeFrame(manifest, cipher?.salt);
-      const rest = [...last, ...(this.#sealing?.end() ?? []), table];
+      const { cipher, path, hasher } = this.#host;
       const file = this.#file ?? (await this.#open());
-      await this.#reserve(this.#size);
-      // The file must stay open until both calls have returned.
-      const results = await Promise.allSettled(
-        hadNothing
-          ? [this.#put(file.fd, [header, ...rest], 0)]
-          : [this.#put(file.fd, rest, this.#position), this.#put(file.fd, [header], 0)],
-      );
-      for (const result of results) if (result.status === 'rejected') throw result.reason;
+      if (!this.#isComplete) await this.#hashAndWrite(file, this.#waiting.splice(0), true);
+      const manifest = manifestOf(this.#size, this.#chunks, this.#rest);
+      hasher.end?.();
       await this.#host.commit({ ...manifest, salt: cipher?.salt }, path, this.#reserved, file.seal());
       this.#host.arriving?.end(true);
       file.release();
@@ -136,6 +133,7 @@ export class Spool implements BlobWriter {
     this.#isClosed = true;
     this.#failure ??= new PresageError('CANCELLED', 'the blob was aborted');
     await this.#writing;
+    await this.#hashing;
     await this.#discard();
   }
 
@@ -143,14 +141,14 @@ export class Spool implements BlobWriter {
     try {
       const file = await (this.#file ?? this.#open());
       while (this.#waiting.length > 0 && !this.#failure && !this.#endsInOneWrite) {
-        const pieces = this.#waiting;
-        this.#waiting = [];
-        const stored = this.#stored(pieces);
-        const length = totalLength(stored);
-        await this.#reserve(this.#written + totalLength(pieces));
-        await this.#count(pieces, this.#put(file.fd, stored, this.#position));
-        this.#position += length;
-        if (!this.#failure) this.#follower?.written(this.#extentOf(file));
+        const pieces = this.#waiting.splice(0);
+        const isLast = this.#size === this.#host.size;
+        const isLong = (this.#host.size ?? this.#size) > CHUNK_BYTES;
+        if (this.#follower && isLong) await this.#writeAndHash(file, pieces);
+        else {
+          await this.#hashAndWrite(file, pieces, isLast);
+          this.#announce(file);
+        }
         if (this.#size - this.#written > WAITING_BYTES_MAX) continue;
         this.#room?.resolve();
         this.#room = undefined;
@@ -169,21 +167,63 @@ export class Spool implements BlobWriter {
     return this.#isClosed && !this.#follower && !this.#room;
   }
 
-  #extentOf(file: OpenFile): Extent {
-    const length = this.#written;
-    const digest = length <= CHUNK_BYTES ? { length, hash: this.#chunks[0] ?? this.#rest } : undefined;
-    return new Extent(file, HEADER_BYTES, length, digest);
+  /** The way of a long body. Once its pieces are written, nothing else needs them, so their hasher need not copy them. */
+  async #writeAndHash(file: OpenFile, pieces: readonly Uint8Array[]): Promise<void> {
+    const length = totalLength(pieces);
+    await this.#reserve(this.#written + length);
+    await this.#put(file.fd, pieces, this.#position);
+    await this.#hashing;
+    this.#position += length;
+    this.#written += length;
+    for (const piece of pieces) retain(piece);
+    this.#announce(file);
+    this.#hashing = Promise.resolve(this.#host.hasher.take(pieces)).then(
+      (hashed) => this.#count(hashed, length),
+      (error) => {
+        this.#failure ??= coded(error);
+      },
+    );
   }
 
-  /** Hashes pieces while they are being written. */
-  async #count(pieces: readonly Uint8Array[], writing?: Promise<void>): Promise<void> {
-    // The file must stay open until its write has returned.
-    const [hashed, written] = await Promise.allSettled([this.#host.hasher.add(pieces), writing]);
-    if (written.status === 'rejected') throw written.reason;
-    if (hashed.status === 'rejected') throw hashed.reason;
-    this.#chunks.push(...hashed.value.chunks);
-    this.#rest = hashed.value.rest;
-    this.#written += totalLength(pieces);
+  /** The way of any other body. One call writes the last pieces with the table, and usually with the header too. */
+  async #hashAndWrite(file: OpenFile, pieces: readonly Uint8Array[], isLast: boolean): Promise<void> {
+    const length = totalLength(pieces);
+    const size = this.#written + length;
+    const stored = this.#stored(pieces);
+    const hashed = length > 0 ? await this.#host.hasher.add(pieces) : { chunks: [], rest: this.#rest };
+    await this.#reserve(size);
+    if (isLast)
+      await this.#putEnd(file.fd, stored, manifestOf(size, [...this.#chunks, ...hashed.chunks], hashed.rest));
+    else await this.#put(file.fd, stored, this.#position);
+    this.#position += totalLength(stored);
+    this.#written = size;
+    this.#count(hashed, length);
+    this.#isComplete = isLast;
+  }
+
+  async #putEnd(fd: number, stored: readonly Uint8Array[], manifest: Manifest): Promise<void> {
+    const { header, table } = encodeFrame(manifest, this.#host.cipher?.salt);
+    const rest = [...stored, ...(this.#sealing?.end() ?? []), table];
+    if (this.#position === HEADER_BYTES) return this.#put(fd, [header, ...rest], 0);
+    // The file must stay open until both calls have returned.
+    const results = await Promise.allSettled([
+      this.#put(fd, rest, this.#position),
+      this.#put(fd, [header], 0),
+    ]);
+    for (const result of results) if (result.status === 'rejected') throw result.reason;
+  }
+
+  #count({ chunks, rest }: Hashed, length: number): void {
+    this.#chunks.push(...chunks);
+    this.#rest = rest;
+    this.#hashed += length;
+  }
+
+  #announce(file: OpenFile): void {
+    const length = this.#written;
+    const isDigested = length === this.#hashed && length <= CHUNK_BYTES;
+    const digest = isDigested ? { length, hash: this.#chunks[0] ?? this.#rest } : undefined;
+    if (!this.#failure) this.#follower?.written(new Extent(file, HEADER_BYTES, length, digest));
   }
 
   /** Returns the next pieces as the file has them. */
@@ -242,10 +282,11 @@ export class Spool implements BlobWriter {
 
   /** Reads bytes that have left the page cache, and compares their chunk with what was written. */
   async #load(fd: number, start: number, length: number): Promise<Uint8Array> {
+    await this.#hashing;
     const index = Math.floor(start / CHUNK_BYTES);
     const base = index * CHUNK_BYTES;
     const expected = this.#chunks[index] ?? this.#rest;
-    const chunk = Buffer.allocUnsafeSlow(Math.min(CHUNK_BYTES, this.#written - base));
+    const chunk = Buffer.allocUnsafeSlow(Math.max(0, Math.min(CHUNK_BYTES, this.#hashed - base)));
     const { bytesRead } = await this.#host.calls
       .run(() => readFile(fd, chunk, 0, chunk.length, HEADER_BYTES + base))
       .catch((error) => {
@@ -266,4 +307,10 @@ export class Spool implements BlobWriter {
     if (this.#file) await calls.cleanUp(() => rm(path, { force: true }));
     this.#file?.release();
   }
+}
+
+/** `rest` is the hash of the bytes after the `complete` chunks. */
+function manifestOf(size: number, complete: readonly BlobHash[], rest: BlobHash): Manifest {
+  const chunks = size % CHUNK_BYTES > 0 ? [...complete, rest] : complete;
+  return { hash: blobHashOf(size, chunks), size, chunks };
 }

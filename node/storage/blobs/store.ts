@@ -22,7 +22,7 @@ import { ChunkCipher } from './cipher.ts';
 import { BlobFiles, diskError } from './files.ts';
 import { type BlobFrame, fileBytes, type StoredBlob } from './format.ts';
 import { ChunkHasher } from './hashing/chunk-hasher.ts';
-import { HashThread } from './hashing/thread.ts';
+import { HashThreads } from './hashing/thread.ts';
 import { MemoryTier } from './memory-tier.ts';
 import { BlobPartials } from './partials.ts';
 import { BlobReader, piecesOf } from './reader.ts';
@@ -41,8 +41,8 @@ export interface BlobOptions {
   readonly memoryBytes: number;
   /** Maximum size of a blob. Writing a larger one throws `CONTENT_TOO_LARGE`. */
   readonly maxObjectBytes: number;
-  /** Whether large bodies go to a `HashThread`, as they do by default. */
-  readonly hashesInThread?: boolean;
+  /** Maximum number of threads that hash large bodies. The default is one. */
+  readonly hashThreads?: number;
   /** Key for encrypted blobs. The default is a random key, which makes them unreadable after a restart. */
   readonly encryptionKey?: Uint8Array;
 }
@@ -96,7 +96,7 @@ class FileBlobs implements Blobs {
   readonly #disks: readonly BlobDisk[];
   readonly #memory: MemoryTier;
   readonly #reader: BlobReader;
-  readonly #hashing = new HashThread();
+  readonly #hashing: HashThreads;
   readonly #encryptionKey: Uint8Array;
   /** The last queued file operation of each blob. Operations on one blob run in order. */
   readonly #operations = new Map<BlobHash, Promise<void>>();
@@ -108,6 +108,7 @@ class FileBlobs implements Blobs {
     this.#options = options;
     this.#deps = deps;
     this.table = options.table;
+    this.#hashing = new HashThreads(options.hashThreads ?? 1);
     this.#encryptionKey = options.encryptionKey ?? randomBytes(32);
     this.#disks = folders.map(({ files, partials: found }, disk) => {
       const space = options.disks.spaces[disk]!;
@@ -211,11 +212,10 @@ class FileBlobs implements Blobs {
     const path = this.#disks[disk]!.files.temp(name);
     const cipher = options?.encrypted ? new ChunkCipher(this.#encryptionKey) : undefined;
     // Only a large body has a follower.
-    const { hashesInThread = true } = this.#options;
-    const hasher = follower && hashesInThread ? this.#hashing.hasher() : new ChunkHasher();
+    const hasher = follower ? this.#hashing.hasher() : new ChunkHasher();
     const host = this.#host(disk);
     const arriving = arrivingOn(host.space, options);
-    return new Spool({ ...host, path, cipher, hasher, arriving }, follower);
+    return new Spool({ ...host, path, cipher, hasher, arriving, size: options?.size }, follower);
   }
 
   async resume(manifest: Manifest, options?: StoreOptions): Promise<BlobAssembler> {

@@ -67,6 +67,8 @@ export interface Blobs {
 export interface StoreOptions {
   /** Whether to encrypt the blob on disk. A blob that is already encrypted stays encrypted. */
   readonly encrypted: boolean;
+  /** The length, if it is known. No more bytes may be written. */
+  readonly size?: number | undefined;
   /** Whether the length is unknown, so that the blob may turn out not to fit. */
   readonly isUnsized?: boolean;
   /** The length of a blob that should rather be refused than evict much, if other large ones are arriving. */

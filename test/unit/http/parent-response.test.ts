@@ -18,6 +18,8 @@ it('A parent keeps the response for a slow listener at a distant child', async (
     clock,
     windowBytes: () => 8 * MIB,
     allow: (until) => atParent.allow(until),
+    hasLink: () => false,
+    closed: () => undefined,
     interim: () => undefined,
     reliesOn: () => undefined,
   });

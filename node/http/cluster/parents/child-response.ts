@@ -1,8 +1,10 @@
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
+import { CHUNK_BYTES } from '../../../../protocol/core/ports/blobs.ts';
 import type { Clock } from '../../../../protocol/core/ports/clock.ts';
-import { bytesOf, PIECE_BYTES } from '../../../../protocol/core/ports/extents.ts';
+import { Extent, PIECE_BYTES, type Piece } from '../../../../protocol/core/ports/extents.ts';
 import type { SendPart } from '../../../../protocol/core/ports/streams.ts';
+import type { LinkSender } from '../../../../protocol/core/ports/transfers.ts';
 import type { Replica } from '../../../../protocol/core/replica.ts';
 import { areStorable } from '../../../../protocol/core/wire/http-metadata.ts';
 import {
@@ -29,6 +31,9 @@ export class ChildResponse {
   readonly #signal: Signal;
   readonly #clock: Clock;
   #until: number;
+  /** The body link that the child has offered, and whether the parts travel on it. */
+  #link: { readonly id: number; readonly sender: LinkSender } | undefined;
+  #isLinked = false;
   #allowed: (() => void) | undefined;
   #cancelBeat: (() => void) | undefined;
   #headAt: number | undefined;
@@ -53,6 +58,11 @@ export class ChildResponse {
     this.#allowed?.();
   }
 
+  /** Lets a long body continue on a body link. */
+  offerLink(id: number, sender: LinkSender): void {
+    if (!this.#isLinked) this.#link = { id, sender };
+  }
+
   interim(status: number, headers: Fields): void {
     const unused = { length: undefined, framed: true, sharedForMs: undefined, fence: undefined };
     if (this.#headAt === undefined && status > 101 && areStorable(headers))
@@ -72,21 +82,28 @@ export class ChildResponse {
       if (this.#headAt === undefined) void this.#send(headOf());
       this.#headAt ??= this.#clock.monotonic();
     };
+    // A passed body stays in its call, because no other source could continue it if the link broke.
+    const isLong = !body.isPassed && (body.size ?? 0) > PIECE_BYTES;
+    // The compressed length of a response for one client could reveal a secret in it.
+    const mayCompress = source.isReusable === true;
     let bytes = 0;
     try {
       // Until its first piece, a stored body may turn out to be lost, and the fetch of another request may fail.
       if (!source.stored && !source.isCollapsed && !file) begin();
-      for await (const piece of body.whole ? [body.whole] : bytesOf(body.read())) {
+      for await (const piece of body.whole ? [body.whole] : body.read()) {
         begin();
-        for (let at = 0; at < piece.length; at += PIECE_BYTES) {
-          while (bytes + at >= this.#until) await this.#allowance();
-          const plain = piece.subarray(at, at + PIECE_BYTES);
-          // The compressed length of a response for one client could reveal a secret in it.
-          const packed = source.isReusable ? compress(plain) : undefined;
-          await this.#send(packed ? { kind: 'zstd', piece: packed } : plain);
+        for (let at = 0; at < piece.length; ) {
+          while (bytes >= this.#until) await this.#allowance();
+          const sender = isLong ? this.#takeLink() : undefined;
+          const most = sender
+            ? Math.min(CHUNK_BYTES, Math.max(PIECE_BYTES, this.#until - bytes))
+            : PIECE_BYTES;
+          const part = piece.subarray(at, at + most);
+          await (sender ? sender.piece(part, mayCompress) : this.#sendInCall(part, mayCompress));
           this.#signal.throwIfAborted();
+          at += part.length;
+          bytes += part.length;
         }
-        bytes += piece.length;
       }
     } catch (failure) {
       if (this.#headAt !== undefined) throw failure;
@@ -94,6 +111,20 @@ export class ChildResponse {
     }
     begin();
     return { status, bytes, isComplete: true, headAt: this.#headAt };
+  }
+
+  /** Moves all further parts to the body link, if there is one. */
+  #takeLink(): LinkSender | undefined {
+    if (this.#link && !this.#isLinked) void this.#send({ kind: 'link', link: this.#link.id });
+    this.#isLinked = this.#link !== undefined;
+    return this.#link?.sender;
+  }
+
+  async #sendInCall(piece: Piece, mayCompress: boolean): Promise<void> {
+    for await (const plain of piece instanceof Extent ? piece.bytes() : [piece]) {
+      const packed = mayCompress ? compress(plain) : undefined;
+      await this.#send(packed ? { kind: 'zstd', piece: packed } : plain);
+    }
   }
 
   #allowance(): Promise<void> {
@@ -112,6 +143,7 @@ export class ChildResponse {
   }
 
   #send(part: ParentPart): Promise<void> {
-    return this.#sendPart(encodePart(part));
+    const bytes = encodePart(part);
+    return this.#link && this.#isLinked ? this.#link.sender.part(bytes) : this.#sendPart(bytes);
   }
 }

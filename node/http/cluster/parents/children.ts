@@ -3,6 +3,7 @@ import type { PopId, RegionId, SiteId } from '../../../../protocol/core/ids.ts';
 import { isAddress } from '../../../../protocol/core/networks.ts';
 import type { SendPart, Streams } from '../../../../protocol/core/ports/streams.ts';
 import { NO_TRACER, type Tracer } from '../../../../protocol/core/ports/tracer.ts';
+import type { Transfers } from '../../../../protocol/core/ports/transfers.ts';
 import { type FetchTicket, UNKEYED_FIELD } from '../../../../protocol/core/replica.ts';
 import type { PurgeSet } from '../../../../protocol/purge/invalidation/purge-set.ts';
 import {
@@ -39,6 +40,7 @@ export interface ChildrenDeps extends Pick<Child, 'passedOn'> {
   readonly context: EdgeContext;
   readonly quotas: Quotas;
   readonly streams: Streams;
+  readonly transfers: Pick<Transfers, 'bodies'>;
   readonly sites: Sites;
   readonly audience: Audience;
   readonly purges: Pick<PurgeSet, 'handle' | 'fenceAt'>;
@@ -88,12 +90,17 @@ export class Children {
 
   async answer(
     from: PopId,
-    { id, until, request }: ChildCall,
+    { id, until, request, link }: ChildCall,
     signal: AbortSignal,
     send: SendPart,
   ): Promise<ParentEnd> {
-    const { context, quotas, region, tracer = NO_TRACER } = this.#deps;
+    const { context, quotas, region, transfers, tracer = NO_TRACER } = this.#deps;
     const name = `${from} ${id}`;
+    const offerLink = (response: ChildResponse | undefined) => {
+      const sender = link !== undefined && transfers.bodies?.senderOf(from, link, id);
+      if (sender) response?.offerLink(link, sender);
+    };
+    offerLink(this.#open.get(name));
     this.#open.get(name)?.allow(until);
     if (!request) return [];
     // The calls that let responses continue must always find a slot.
@@ -110,6 +117,7 @@ export class Children {
       throw new PresageError('PEER_BUSY');
     }
     const response = new ChildResponse(send, until, permit.signal, context.deps.clock);
+    offerLink(response);
     const exchange: Exchange = {
       ...admitted,
       kind: 'admitted',

@@ -1,12 +1,14 @@
 import { coded, PresageError } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
-import { PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
+import { CHUNK_BYTES } from '../../../../protocol/core/ports/blobs.ts';
 import type { Streams } from '../../../../protocol/core/ports/streams.ts';
+import type { LinkedBytes, Transfers } from '../../../../protocol/core/ports/transfers.ts';
 import type { World } from '../../../../protocol/core/ports/world.ts';
 import type { FetchTimes } from '../../../../protocol/placement/fetch-times.ts';
 import {
   type ChildRequest,
   HEARTBEAT_MS,
+  LINKING_PROTOCOL,
   PARENT_PROTOCOL,
   RESPONSES_MAX,
 } from '../../../../protocol/replication/parent-messages.ts';
@@ -20,13 +22,16 @@ const TICK_MS = 250;
 const SILENCE_MS = 2.5 * HEARTBEAT_MS;
 /** A response lasts as long as its body, real ms. */
 const DEADLINE_MS = 24 * 86_400_000;
+/** Time between two attempts to open a body link, real ms. */
+const RELINK_MS = 10_000;
 /** Rate that the window of a response allows: 400 Mbit/s. */
 const BYTES_PER_MS = 50_000;
 /** The windows of one response, and of all responses from one parent, bytes. */
-const WINDOW = { least: 4 * PIECE_BYTES, most: 8 << 20, shared: 32 << 20 };
+const WINDOW = { least: 4 * CHUNK_BYTES, most: 12 << 20, shared: 32 << 20 };
 
 export interface ParentLinkDeps extends Pick<World, 'clock' | 'random'> {
   readonly streams: Streams;
+  readonly transfers: Pick<Transfers, 'bodies'>;
   readonly fetchTimes: FetchTimes;
   readonly watchdog: Pick<PeerWatchdog, 'skips' | 'replied' | 'fellSilent' | 'replyMs'>;
 }
@@ -45,6 +50,7 @@ export interface Share {
 }
 
 interface Open extends ResponseOptions {
+  readonly response: ParentResponse;
   progress: number;
   pausedMs: number;
 }
@@ -56,10 +62,13 @@ interface Open extends ResponseOptions {
 export class ParentLink {
   readonly pop: PopId;
   readonly #deps: ParentLinkDeps;
-  readonly #open = new Map<ParentResponse, Open>();
+  readonly #open = new Map<number, Open>();
   /** The requests that wait for a place, oldest first. */
   readonly #waiting = new Set<{ readonly share: Share; wake(): void }>();
   #lastId: number;
+  /** The body link, while it opens or is open. */
+  #bodies: { readonly id: number; isOpen: boolean; silentMs: number; close(): void } | undefined;
+  #relinkAt = Number.NEGATIVE_INFINITY;
   #silentMs = 0;
   #cancelTick: (() => void) | undefined;
 
@@ -109,34 +118,69 @@ export class ParentLink {
   }
 
   request(request: ChildRequest, options: ResponseOptions): ParentResponse {
-    const { streams, clock, watchdog } = this.#deps;
+    const { streams, clock } = this.#deps;
     const id = ++this.#lastId;
     const response: ParentResponse = new ParentResponse({
       ...options,
       clock,
       windowBytes: () => this.#windowBytes(),
+      hasLink: (link) => this.#bodies?.id === link,
+      closed: () => {
+        this.#open.delete(id);
+        this.#wakeNext();
+      },
       allow: (until) =>
         void streams
-          .call(this.pop, PARENT_PROTOCOL, { id, until }, { deadlineMs: options.pauseMs })
+          .call(this.pop, PARENT_PROTOCOL, { id, until, link: this.#link() }, { deadlineMs: options.pauseMs })
           .catch((error) => response.fail(coded(error))),
     });
     const onPart = (bytes: Uint8Array) => {
-      this.#silentMs = 0;
-      watchdog.replied(this.pop);
+      this.#heard();
       response.received(bytes);
     };
     const { signal, until } = response;
-    this.#open.set(response, { ...options, progress: 0, pausedMs: 0 });
+    const call = { id, until, request, link: this.#link() };
+    this.#open.set(id, { ...options, response, progress: 0, pausedMs: 0 });
     this.#cancelTick ??= clock.after(TICK_MS, this.#tick);
     void streams
-      .call(this.pop, PARENT_PROTOCOL, { id, until, request }, { deadlineMs: DEADLINE_MS, signal, onPart })
+      .call(this.pop, PARENT_PROTOCOL, call, { deadlineMs: DEADLINE_MS, signal, onPart })
       .catch(coded)
-      .then((end) => {
-        this.#open.delete(response);
-        this.#wakeNext();
-        response.ended(end);
-      });
+      .then((end) => response.ended(end));
     return response;
+  }
+
+  #heard(): void {
+    this.#silentMs = 0;
+    this.#deps.watchdog.replied(this.pop);
+  }
+
+  /** Returns the body link if it is open, and otherwise begins to open one. */
+  #link(): number | undefined {
+    const { transfers, streams, clock, random } = this.#deps;
+    if (this.#bodies) return this.#bodies.isOpen ? this.#bodies.id : undefined;
+    if (!transfers.bodies || clock.monotonic() < this.#relinkAt) return undefined;
+    if (!streams.speaks(this.pop, LINKING_PROTOCOL)) return undefined;
+    this.#relinkAt = clock.monotonic() + RELINK_MS;
+    const id = random.uint32();
+    const close = transfers.bodies.open(this.pop, id, {
+      opened: () => {
+        bodies.isOpen = true;
+      },
+      received: (response: number, frame: LinkedBytes) => {
+        bodies.silentMs = 0;
+        this.#heard();
+        this.#open.get(response)?.response.linked(frame);
+      },
+      closed: () => {
+        this.#bodies = undefined;
+        for (const { response } of this.#open.values())
+          if (response.isLinked)
+            response.fail(new PresageError('TRANSFER_UNREACHABLE', 'the body link has closed'));
+      },
+    });
+    const bodies = { id, isOpen: false, silentMs: 0, close };
+    this.#bodies = bodies;
+    return undefined;
   }
 
   #windowBytes(): number {
@@ -148,13 +192,20 @@ export class ParentLink {
     const { clock, watchdog } = this.#deps;
     this.#cancelTick = this.#open.size > 0 ? clock.after(TICK_MS, this.#tick) : undefined;
     this.#silentMs = this.#open.size > 0 ? this.#silentMs + TICK_MS : 0;
-    const isSilent = this.#silentMs > SILENCE_MS + watchdog.replyMs(this.pop);
-    for (const [response, open] of this.#open) {
+    const limitMs = SILENCE_MS + watchdog.replyMs(this.pop);
+    const isSilent = this.#silentMs > limitMs;
+    const isLinked = [...this.#open.values()].some(({ response }) => response.isLinked);
+    for (const open of this.#open.values()) {
+      const { response } = open;
       open.pausedMs = response.isAwaited && response.progress === open.progress ? open.pausedMs + TICK_MS : 0;
       open.progress = response.progress;
       if (!isSilent && open.pausedMs <= open.pauseMs) continue;
       watchdog.fellSilent(this.pop);
       response.fail(new PresageError('PEER_TIMEOUT', 'the parent is silent'));
     }
+    // Watch the body link by itself, because a firewall may drop it while libp2p works.
+    if (!this.#bodies) return;
+    this.#bodies.silentMs = isLinked ? this.#bodies.silentMs + TICK_MS : 0;
+    if (isLinked && (isSilent || this.#bodies.silentMs > limitMs)) this.#bodies.close();
   };
 }

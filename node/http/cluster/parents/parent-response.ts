@@ -1,17 +1,21 @@
 import { coded, isErrorCode, PresageError } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
-import { PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
+import { CHUNK_BYTES, PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
 import type { Clock } from '../../../../protocol/core/ports/clock.ts';
+import type { LinkedBytes } from '../../../../protocol/core/ports/transfers.ts';
 import {
   decodePart,
   type ParentEnd,
   type ParentHead,
+  type ParentPart,
 } from '../../../../protocol/replication/parent-messages.ts';
 import { decompress } from '../../../platform/compression.ts';
 import type { Fields } from '../../semantics/fields.ts';
 
 /** Maximum number of interim responses that are passed on. */
 const INTERIM_MAX = 8;
+/** A frame counts as at least this many bytes of the window while it waits for the notice `link`. */
+const EARLY_BYTES_MIN = 1024;
 /** Time after which a reader reports any progress, real ms. Its parent and the origin would take a slow one for gone. */
 const REPORT_MS = 15_000;
 
@@ -21,6 +25,10 @@ export interface ResponseLink {
   windowBytes(): number;
   /** See `ChildCall.until`. */
   allow(until: number): void;
+  /** Whether the child has this body link open. */
+  hasLink(link: number): boolean;
+  /** Called once, when the parent will send nothing more. */
+  closed(): void;
   interim(status: number, headers: Fields): void;
   /** Throws unless the site allows these PoPs. */
   reliesOn(pops: readonly PopId[]): void;
@@ -32,17 +40,24 @@ export class ParentResponse {
   progress = 0;
   until: number;
   trailers: Fields = [];
+  /** Whether the parts come on the body link. */
+  isLinked = false;
   readonly #link: ResponseLink;
   readonly #cancellation = new AbortController();
   #head: ParentHead | undefined;
   #pieces: Buffer[] = [];
   #received = 0;
+  /** What has overtaken the notice `link`, and its size. */
+  readonly #early: LinkedBytes[] = [];
+  #earlyBytes = 0;
+  /** A reply that has overtaken the last bytes on the body link. */
+  #reply: ParentEnd | undefined;
   #end: ParentEnd | PresageError | undefined;
   #wake: (() => void) | undefined;
 
   constructor(link: ResponseLink) {
     this.#link = link;
-    this.until = link.windowBytes();
+    this.until = untilOf(0, link.windowBytes());
   }
 
   /** Aborts when the call is no longer needed. */
@@ -55,16 +70,32 @@ export class ParentResponse {
     return this.#wake !== undefined;
   }
 
+  /** Takes a part of the call. */
   received(bytes: Uint8Array): void {
+    this.#guard(() => decodePart(bytes));
+  }
+
+  /** Takes a frame of the body link. It counts only after the parts that the parent has sent before on libp2p. */
+  linked(frame: LinkedBytes): void {
+    const { kind, bytes } = frame;
+    if (this.isLinked) {
+      this.#guard(() => (kind === 'piece' ? bytes : decodePart(bytes)));
+      return;
+    }
+    this.#early.push(frame);
+    this.#earlyBytes += Math.max(bytes.length, EARLY_BYTES_MIN);
+    if (this.#earlyBytes > 2 * (this.until - this.#received + PIECE_BYTES)) this.fail(unrequested());
+  }
+
+  #guard(decode: () => ParentPart): void {
     try {
-      if (this.#end === undefined) this.#take(bytes);
+      if (this.#end === undefined) this.#take(decode());
     } catch (error) {
       this.fail(coded(error));
     }
   }
 
-  #take(bytes: Uint8Array): void {
-    const sent = decodePart(bytes);
+  #take(sent: ParentPart): void {
     const part = 'piece' in sent ? decompress(sent.piece, PIECE_BYTES) : sent;
     if (part instanceof Uint8Array) {
       if (part.length === 0) return;
@@ -73,9 +104,11 @@ export class ParentResponse {
         !this.#head ||
         this.#received > Math.min(this.until + PIECE_BYTES, this.#head.length ?? this.#received)
       )
-        throw new PresageError('WIRE_SCHEMA', 'the parent has sent bytes that were not requested');
+        throw unrequested();
       this.#pieces.push(Buffer.from(part.buffer, part.byteOffset, part.length));
-    } else if (part.kind === 'sources') return void this.#link.reliesOn(part.pops);
+      if (this.#reply !== undefined) this.ended(this.#reply);
+    } else if (part.kind === 'link') this.#moveTo(part.link);
+    else if (part.kind === 'sources') return void this.#link.reliesOn(part.pops);
     else if (this.#head) throw new PresageError('WIRE_SCHEMA', 'the parent has sent a second head');
     else if (part.status >= 200) this.#head = part;
     else if (this.progress < INTERIM_MAX) this.#link.interim(part.status, part.headers);
@@ -84,9 +117,21 @@ export class ParentResponse {
     this.#wake?.();
   }
 
+  #moveTo(link: number): void {
+    if (!this.#link.hasLink(link)) throw new PresageError('TRANSFER_UNREACHABLE', 'the body link has closed');
+    this.isLinked = true;
+    for (const frame of this.#early.splice(0)) this.linked(frame);
+  }
+
   /** Takes the result of the call. */
   ended(end: ParentEnd | PresageError): void {
-    this.#end ??= end instanceof PresageError ? passedOn(end) : end;
+    if (this.#end !== undefined) return;
+    if (this.isLinked && !(end instanceof PresageError) && this.#received < (this.#head?.length ?? 0)) {
+      this.#reply = end;
+      return;
+    }
+    this.#end = end instanceof PresageError ? passedOn(end) : end;
+    this.#link.closed();
     this.#wake?.();
   }
 
@@ -116,10 +161,10 @@ export class ParentResponse {
         read += piece.length;
         count(piece.length);
         const window = this.#link.windowBytes();
-        const isDue = read + window >= this.until + window / 4 || clock.monotonic() >= reportedAt + REPORT_MS;
+        const isDue = read + window >= this.until + window / 2 || clock.monotonic() >= reportedAt + REPORT_MS;
         if (isDue && this.until < (length ?? Number.POSITIVE_INFINITY)) {
           // The window may have shrunk, and a parent ignores a position that it already has.
-          this.until = Math.max(read + window, this.until + 1);
+          this.until = Math.max(untilOf(read, window), this.until + 1);
           reportedAt = clock.monotonic();
           this.#link.allow(this.until);
         }
@@ -143,6 +188,13 @@ export class ParentResponse {
     });
   }
 }
+
+const unrequested = (): PresageError =>
+  new PresageError('WIRE_SCHEMA', 'the parent has sent bytes that were not requested');
+
+/** Returns the end of a window. A large one ends with a chunk, so that the parent need not cut its pieces. */
+const untilOf = (read: number, window: number): number =>
+  read + window - (window >= 4 * CHUNK_BYTES ? (read + window) % CHUNK_BYTES : 0);
 
 /** Turns a refusal into the origin's own error, if the parent has only passed that on. Each PoP has its own secrets. */
 function passedOn(error: PresageError): PresageError {

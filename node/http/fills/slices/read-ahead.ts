@@ -1,24 +1,35 @@
 import { SLICE_BYTES } from '../../../../protocol/core/slices.ts';
+import { RUN_SLICES_MAX } from './runs.ts';
 
-/** Maximum distance for a download, and for a player, which may leave at any time. */
-const DOWNLOAD_BYTES_MAX = 7 * SLICE_BYTES;
-const PLAYER_BYTES_MAX = 3 * SLICE_BYTES;
+/** Maximum distance. A player may leave at any time, and a copy fetches its next run while it stores the last. */
+const BYTES_MAX = { player: 3 * SLICE_BYTES, download: 7 * SLICE_BYTES, copy: RUN_SLICES_MAX * SLICE_BYTES };
 /** Rate with which a download fills a long path from its first slice on: 200 Mbit/s. */
 const DOWNLOAD_BYTES_PER_MS = 25_000;
 
+/** A client's run is at most this share of what it has read, because it may leave before the run's end. */
+const RUN_SHARE = 1 / 8;
+
 /** Decides how far ahead of a reader slices are fetched. */
 export class ReadAhead {
-  readonly #maxBytes: number;
+  readonly #reader: 'player' | 'download' | 'copy';
   #readBytes = 0;
   #fetchMs = 0;
 
-  constructor(reader: 'player' | 'download') {
-    this.#maxBytes = reader === 'player' ? PLAYER_BYTES_MAX : DOWNLOAD_BYTES_MAX;
+  /** A `copy` needs all slices, and advances only when they are stored. */
+  constructor(reader: 'player' | 'download' | 'copy') {
+    this.#reader = reader;
   }
 
   /** The distance from the reader at which the fetch of a slice starts. */
   get bytes(): number {
-    return Math.min(this.#maxBytes, SLICE_BYTES + this.#readBytes + this.#fetchMs * DOWNLOAD_BYTES_PER_MS);
+    const wanted = SLICE_BYTES + this.#readBytes + this.#fetchMs * DOWNLOAD_BYTES_PER_MS;
+    return Math.min(BYTES_MAX[this.#reader], wanted);
+  }
+
+  /** The number of slices that are opened together; see `runs.ts`. */
+  get runSlices(): number {
+    const bytes = this.#reader === 'copy' ? this.#readBytes : RUN_SHARE * this.#readBytes;
+    return Math.max(1, Math.min(RUN_SLICES_MAX, Math.floor(bytes / SLICE_BYTES)));
   }
 
   read(bytes: number): void {

@@ -25,6 +25,7 @@ import { PURPOSES } from '../purposes.ts';
 import { StreamingBody } from '../streaming-body.ts';
 import type { Download } from './download.ts';
 import { ReadAhead } from './read-ahead.ts';
+import { type AwaitRun, Run } from './runs.ts';
 
 /** Length up to which a range is probably read to its end, like a segment of a stream. */
 const SEGMENT_BYTES_MAX = 2 * SLICE_BYTES;
@@ -40,6 +41,13 @@ interface OpenSlice {
   /** The position of the content within the slice, if it is only a part. */
   readonly offset?: number;
   readonly stored: Promise<Replica | undefined>;
+}
+
+interface Opening {
+  readonly attempt?: number;
+  /** Whether the client's quota has already counted the fetch. */
+  readonly isCounted?: boolean;
+  readonly awaitRun?: AwaitRun | undefined;
 }
 
 /** The slices that are open ahead of a reader, with their numbers. */
@@ -147,7 +155,8 @@ export class SliceReader {
 
   /** Yields the bytes of a range, except those in the head. Throws `ORIGIN_CHANGED`, or the error of a fill. */
   async *read(range: ByteRange): AsyncGenerator<Piece> {
-    const window = this.#windowOver(range);
+    const isDownload = PURPOSES[this.#request.purpose].isBulk || range.end - range.start <= SEGMENT_BYTES_MAX;
+    const window = this.#windowOver(range, new ReadAhead(isDownload ? 'download' : 'player'));
     for (const [index, opening] of window) {
       const { start, end } = rangeOfSlice({ file: this.#file, index });
       let at = Math.max(range.start, start) - start;
@@ -157,7 +166,7 @@ export class SliceReader {
             content,
             resolved,
             offset = 0,
-          } = await (attempt === 1 ? opening : this.#open(index, attempt));
+          } = await (attempt === 1 ? opening : this.#open(index, { attempt }));
           if (attempt === 1) this.#client?.used(resolved, end - start);
           for await (const piece of this.#bytesOf(
             content,
@@ -181,7 +190,7 @@ export class SliceReader {
 
   /** Stores the slices up to the offset `end`, in order. Throws if one cannot be fetched or stored. */
   async copy(end: number): Promise<void> {
-    const window = this.#windowOver({ start: 0, end });
+    const window = this.#windowOver({ start: 0, end }, new ReadAhead('copy'));
     for (const [index, opening] of window) {
       const stored = (await (await opening).stored) ?? (await this.store(index));
       if (!stored) throw new PresageError('CONTENT_MISSING', `slice ${index} could not be stored`);
@@ -200,11 +209,9 @@ export class SliceReader {
   }
 
   /** Returns the slices of a range for one pass in ascending order. */
-  #windowOver(range: ByteRange): SliceWindow {
+  #windowOver(range: ByteRange, ahead: ReadAhead): SliceWindow {
     const { clock, memory } = this.#context.deps;
     const { first, last } = indexesOf(range);
-    const isDownload = PURPOSES[this.#request.purpose].isBulk || range.end - range.start <= SEGMENT_BYTES_MAX;
-    const ahead = new ReadAhead(isDownload ? 'download' : 'player');
     const opened: [number, Promise<OpenSlice>][] = [];
     let position = Math.max(range.start, HEAD_BYTES);
     let storedUntil = 0;
@@ -213,16 +220,23 @@ export class SliceReader {
       const isAhead =
         !memory?.isExhausted && this.#fills.slicer.mayReadAhead(this.#request.requester, this.#file);
       const horizon = Math.max(position, storedUntil) + (isAhead ? ahead.bytes : 0);
-      for (; next <= last && next * SLICE_BYTES <= horizon; next++) {
-        const startedAt = clock.monotonic();
-        const opening = this.#openFor(range, next);
+      while (next <= last && next * SLICE_BYTES <= horizon)
+        openRun(Math.min(last + 1 - next, isAhead ? ahead.runSlices : 1));
+    };
+    const openRun = (count: number) => {
+      const [run, startedAt] = [count > 1 ? new Run(clock) : undefined, clock.monotonic()];
+      for (const awaitRun of Array.from({ length: count }, () => run?.join())) {
+        const opening = this.#openFor(range, next, awaitRun);
         // A failure matters only if the reader gets this far.
-        opening.then(
-          () => ahead.opened(clock.monotonic() - startedAt),
-          () => undefined,
-        );
-        opened.push([next, opening]);
+        void opening
+          .then(({ stored }) => {
+            ahead.opened(clock.monotonic() - startedAt);
+            return stored;
+          })
+          .catch(() => undefined)
+          .then(awaitRun);
         if (this.#client?.isSlowed) followStore(next, opening).catch(() => undefined);
+        opened.push([next++, opening]);
       }
     };
     // Read the client's own response as fast as it is stored, or a slowed client would hold its connection to the origin.
@@ -246,12 +260,12 @@ export class SliceReader {
   }
 
   /** Opens a slice. If the response to the client's own range has only the part that it needs, the client reads that. */
-  async #openFor(range: ByteRange, index: number): Promise<OpenSlice> {
+  async #openFor(range: ByteRange, index: number, awaitRun: AwaitRun | undefined): Promise<OpenSlice> {
     const { requester } = this.#request;
     const slice = rangeOfSlice({ file: this.#file, index });
     const part = { start: Math.max(range.start, slice.start), end: Math.min(range.end, slice.end) };
     const own = this.#own;
-    if (!own?.contains(part) || own.contains(slice)) return this.#open(index);
+    if (!own?.contains(part) || own.contains(slice)) return this.#open(index, { awaitRun });
     await own.turnOf(part);
     if (!own.reaches(part)) return this.#open(index);
     const content = new StreamingBody(this.#context.deps);
@@ -262,7 +276,7 @@ export class SliceReader {
     try {
       if (this.#client?.completes(resolved, range) !== false) {
         await this.#client?.beforeFetch();
-        stored = this.#open(index, 1, true).then(
+        stored = this.#open(index, { isCounted: true }).then(
           (whole) => whole.stored,
           () => undefined,
         );
@@ -279,7 +293,7 @@ export class SliceReader {
     return this.#fills.slicer.downloadOf(this.#request.requester, this.#file);
   }
 
-  async #open(index: number, attempt = 1, isCounted = false): Promise<OpenSlice> {
+  async #open(index: number, { attempt = 1, isCounted, awaitRun }: Opening = {}): Promise<OpenSlice> {
     const resolved = this.#resolve(index);
     let held = await this.#load(resolved);
     const isUsable = (replica?: Replica) => replica && this.#context.deps.index.isTrusted(replica);
@@ -304,8 +318,11 @@ export class SliceReader {
       stored: held && this.#context.stored(held),
       skipsPeers: this.#skipsPeers || !!held || isAlone,
       uncollapsed: uncollapsed || isAlone,
+      awaitRun,
     };
     const joined = this.#fills.join(request);
+    // Leave the run if another reader has begun the fill. The two runs would wait for each other.
+    if (!joined.leader) void awaitRun?.();
     // Players disconnect and return all the time, so a cancelled slice would soon be fetched again.
     if (this.#client && !PURPOSES[purpose].isBulk) joined.fill.waiters.retain();
     const { fill, leader } = this.#client ? await this.#fills.share(request, joined) : joined;

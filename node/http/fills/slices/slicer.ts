@@ -4,6 +4,7 @@ import { buffer } from 'node:stream/consumers';
 import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
 import { coded } from '../../../../protocol/core/errors.ts';
 import { type Key16, key16Of } from '../../../../protocol/core/ids.ts';
+import { memoized } from '../../../../protocol/core/memoized.ts';
 import { PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
 import { declareLimit, type Limit } from '../../../../protocol/core/ports/metrics.ts';
 import { atMost } from '../../../../protocol/core/ports/waiting.ts';
@@ -68,7 +69,8 @@ const OF_HEAD =
 /** Sends the request of a fill to the origin, with additional fields. */
 type SendRange = (fields: Fields) => Promise<Fetched>;
 
-const idOf = (file: SlicedFile): string => hash('sha256', sliceKey({ file, index: 0 }));
+const hashOf = memoized((key) => hash('sha256', key));
+const idOf = (file: SlicedFile): string => hashOf(sliceKey({ file, index: 0 }));
 const readerOf = ({ network }: Requester, file: SlicedFile): string => `${network} ${idOf(file)}`;
 const isHead = ({ start, end }: ByteRange): boolean => start === 0 && end === HEAD_BYTES;
 

@@ -1,9 +1,11 @@
 import { Readable } from 'node:stream';
 import { PresageError } from '../../../../protocol/core/errors.ts';
+import { PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
+import { ownCopy, pooledCopy } from '../../../platform/piece-pool.ts';
+import { Gatherer } from '../../messages/gatherer.ts';
 import { SAFE_METHODS } from '../../messages/messages.ts';
 import { WholeBody } from '../../messages/origin-body.ts';
 import type { Attendance, OriginCall, RawResponse, Tunnel } from '../../messages/origin-call.ts';
-import { ownCopy, pooledCopy } from '../../messages/piece-pool.ts';
 import { forEachLine } from '../../semantics/fields.ts';
 import type { ParsedResponseHead } from './response-head.ts';
 
@@ -46,6 +48,9 @@ export class PendingCall {
   /** The parts of the body in the current read, which the next one overwrites. */
   readonly #pieces: Buffer[] = [];
   #stream: Readable | undefined;
+  /** Set for a long body that goes to the store. */
+  #gatherer: Gatherer | undefined;
+  /** Is 0 while the reader waits for a piece. */
   #unreadBytes = 0;
   #isComplete = false;
   #failure: Error | undefined;
@@ -95,6 +100,7 @@ export class PendingCall {
       this.#trailers[name] = [this.#trailers[name] ?? [], value].flat();
     });
     this.#flush();
+    this.#gatherer?.end();
     this.#stream?.push(null);
   }
 
@@ -104,8 +110,13 @@ export class PendingCall {
     this.#failure = error instanceof Error ? error : UNWANTED;
     this.#unlink();
     this.request.body?.destroy(this.#failure);
-    if (this.#head) this.#stream?.destroy(this.#failure);
-    else this.#result.reject(this.#failure, isReuseFailure);
+    if (!this.#head) this.#result.reject(this.#failure, isReuseFailure);
+    else if (!this.#gatherer?.hasBytes) this.#stream?.destroy(this.#failure);
+    else {
+      // Let the reader take the gathered bytes first, so that it need not fetch them again.
+      this.#gatherer.end();
+      setImmediate(() => this.#stream?.destroy(this.#failure));
+    }
   }
 
   #body(): RawResponse['body'] {
@@ -117,10 +128,12 @@ export class PendingCall {
     const stream = new Readable({
       // A stream of bytes would join its pieces in a new buffer.
       objectMode: true,
-      highWaterMark: 1,
+      // Ask for a piece only when the reader does, so that a paused download holds no gathered one.
+      highWaterMark: 0,
       read: () => {
         this.#unreadBytes = 0;
-        this.connection?.resume();
+        this.#gatherer?.resume();
+        if (this.#unreadBytes === 0) this.connection?.resume();
       },
       destroy: (error, done) => {
         this.#unlink();
@@ -129,18 +142,26 @@ export class PendingCall {
       },
     }).on('error', ignore);
     this.#stream = stream;
+    const { length = 0 } = this.#head ?? {};
+    if (this.request.isForStore && length > PIECE_BYTES)
+      this.#gatherer = new Gatherer(length, { take: this.#push, isWaiting: () => this.#unreadBytes === 0 });
     this.#flush();
     return this.#failure ? stream.destroy(this.#failure) : stream;
   }
 
-  /** Passes the body in the current read on as one piece. */
+  /** Passes on the body in the current read. */
   #flush(): void {
     if (!this.#stream || this.#pieces.length === 0) return;
     const parts = this.#pieces.splice(0);
-    const piece = this.request.isForStore ? pooledCopy(parts) : Buffer.concat(parts);
-    this.#unreadBytes += Math.max(piece.length, UNREAD_BYTES.leastOfPiece);
-    if (!this.#stream.push(piece) && this.#unreadBytes >= UNREAD_BYTES.most) this.connection?.pause();
+    if (this.#gatherer) for (const part of parts) this.#gatherer.add(part);
+    else this.#push(this.request.isForStore ? pooledCopy(parts) : Buffer.concat(parts));
   }
+
+  readonly #push = (piece: Buffer): void => {
+    this.#unreadBytes += Math.max(piece.length, UNREAD_BYTES.leastOfPiece);
+    const isFull = this.#gatherer !== undefined || this.#unreadBytes >= UNREAD_BYTES.most;
+    if (!this.#stream?.push(piece) && isFull) this.connection?.pause();
+  };
 
   readonly #abort = (): void => {
     const { reason } = this.request.signal ?? {};

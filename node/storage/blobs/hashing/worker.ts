@@ -1,22 +1,24 @@
 import { parentPort } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
-import { leftGarbage } from '../../../platform/garbage.ts';
 import { ChunkHasher, type Hashed } from './chunk-hasher.ts';
 
-/** The blobs that `HashThread` is hashing, by their numbers. */
+/** The unfinished chunks of `HashThreads`, by their numbers. */
 export class HashWorker {
-  readonly #blobs = new Map<number, ChunkHasher>();
+  readonly #runs = new Map<number, ChunkHasher>();
 
-  add(blob: number, bytes: Uint8Array): Hashed {
-    const hasher = this.#blobs.get(blob) ?? new ChunkHasher();
-    this.#blobs.set(blob, hasher);
-    leftGarbage(bytes.length);
-    return hasher.add([bytes]);
+  /** Hashes pieces, and gives their buffers back. */
+  add(run: number, pieces: readonly Uint8Array<ArrayBuffer>[]): Hashed & { readonly buffers: ArrayBuffer[] } {
+    const hasher = this.#runs.get(run) ?? new ChunkHasher();
+    const hashed = hasher.add(pieces);
+    const buffers = pieces.map(({ buffer }) => buffer);
+    if (hasher.isWithinChunk) this.#runs.set(run, hasher);
+    else this.#runs.delete(run);
+    return Comlink.transfer({ ...hashed, buffers }, buffers);
   }
 
-  end(blob: number): void {
-    this.#blobs.delete(blob);
+  end(run: number): void {
+    this.#runs.delete(run);
   }
 }
 
