@@ -9,11 +9,15 @@ import { leftGarbage } from './garbage.ts';
 /** Smaller pieces cost little to allocate, bytes. */
 const POOLED_BYTES_MIN = 8 * 1024;
 /** Maximum memory of the buffers that wait for their next use. */
-const IDLE_BYTES_MAX = 16 * 1024 * 1024;
+const IDLE_BYTES_MAX = 32 * 1024 * 1024;
+/** Time without any use after which they are freed, real ms. */
+const QUIET_MS = 10_000;
 
 /** Idle buffers by the binary logarithm of their size. Each thread has its own. */
 const idle: ArrayBuffer[][] = [];
 let idleBytes = 0;
+let wasUsed = false;
+let quiet: NodeJS.Timeout | undefined;
 /** The bytes of each buffer in use that have not come back. */
 const missing = new WeakMap<ArrayBufferLike, number>();
 
@@ -94,4 +98,15 @@ export function recycle({ buffer, length }: Uint8Array): void {
   idle[rank] ??= [];
   idle[rank].push(buffer as ArrayBuffer);
   idleBytes += buffer.byteLength;
+  wasUsed = true;
+  quiet ??= setTimeout(freeIfQuiet, QUIET_MS).unref();
+}
+
+function freeIfQuiet(): void {
+  quiet = wasUsed ? quiet?.refresh() : undefined;
+  wasUsed = false;
+  if (quiet) return;
+  // Detach the buffers, because a quiet thread may not collect its garbage for hours.
+  for (const buffer of idle.splice(0).flat()) buffer.transfer(0);
+  idleBytes = 0;
 }

@@ -451,7 +451,9 @@ export class Fills {
       sliceable !== undefined &&
       this.slicer.isDownload(request, response, sliceable) &&
       !this.records.get(fill.key16).hasUnfinishedDownload &&
-      !this.#writer.backlog.isCrowded;
+      // Slice a file for which memory or disk are short now. In one piece, it would only be passed on.
+      !this.#writer.backlog.isCrowded &&
+      this.#context.deps.blobs.admits?.(sliceable.size) !== false;
     const file = isDownload ? undefined : sliceable;
     const { status, length = 0 } = file ? { status: 200 } : response;
     const { resolved, lines } = request;

@@ -39,7 +39,8 @@ export function hashCheckOf(key: string, { status, headers, length }: OriginResp
     add(piece) {
       state.update(piece);
       received += piece.length;
-      if (isCoded && received <= DECODED_BYTES_MAX) pieces.push(piece);
+      // Keep a copy, because the buffer of a piece is used again once it is written.
+      if (isCoded && received <= DECODED_BYTES_MAX) pieces.push(Buffer.from(piece));
       return received !== length || isCoded || verify() === true;
     },
     end: verify,

@@ -5,7 +5,7 @@ import { pooled, pooledCopy, recycle } from '../../platform/piece-pool.ts';
 // a piece of any size. So the reads are joined where they arrive, and a fast body moves one chunk in each step:
 //
 // 1. A `Gatherer` copies the reads into a reused buffer: in the main thread for an origin, and in the transfer thread for a
-//    parent (`transfer/body-links/links.ts`).
+//    parent (`transfer/body-links.ts`).
 // 2. The main thread gives the piece to the fill (`fills/fill-writer.ts`). The thread pool writes it to the blob's file,
 //    and another thread hashes it (`storage/blobs/spool.ts`). The buffer then returns to its pool.
 // 3. Readers get the place in that file, an *extent* (`fills/streaming-body.ts`). The thread of a client, or the transfer

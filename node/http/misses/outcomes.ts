@@ -3,6 +3,7 @@ import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { commonVariant, isParticular } from '../../../protocol/core/replica.ts';
+import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -204,14 +205,14 @@ export class Outcomes {
     if (reason) return { reason };
     // The client leaves before the body, for which the fill was started.
     if (request.method === 'HEAD') fill.waiters.retain();
-    // Slice the file for a range that has not arrived. Download managers leave their first response early.
-    if (streaming.isDownload && !leader && isAhead(request, streaming, 0)) {
+    const isFar = isAhead(request, streaming, streaming.isDownload ? SLICE_BYTES : AHEAD_MAX_BYTES);
+    // Slice a download for a range that is far ahead. Download managers leave their first response early.
+    if (isFar && streaming.isDownload && !leader && request.lane !== 'personal') {
       this.#fills.withdraw(fill);
       return { reason: 'unrelated' };
     }
     // An origin that has ignored a range would do so again.
-    const mayAsk = !(leader && wanted.ownRange) && !streaming.ignoresRanges;
-    if (mayAsk && isAhead(request, streaming, AHEAD_MAX_BYTES)) {
+    if (isFar && !(leader && wanted.ownRange) && !streaming.ignoresRanges) {
       const fetched = await sendRead(this.#context, exchange);
       if (!repeats(fetched.response, streaming)) {
         const ahead = passRange(this.#context, exchange, fetched, { why, detail: 'range-ahead' });

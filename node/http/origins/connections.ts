@@ -16,6 +16,7 @@ import { OriginDialer } from './dialer.ts';
 import { originError } from './failures.ts';
 import { GrpcSessions } from './grpc-sessions.ts';
 import { Http1Pool } from './http1/pool.ts';
+import { PulledBody } from './http1/pulled-body.ts';
 import type { OriginOptions } from './options.ts';
 import { type OriginRequest, type OriginResponse, OWN_NETWORK } from './origin.ts';
 
@@ -268,11 +269,12 @@ function isPart(request: Attempt, headers: Fields, length: number | undefined): 
 function abortIfSilent(body: Readable, timeoutMs: number): void {
   if (body.destroyed) return;
   const timer = setTimeout(() => {
-    if (body.readableLength > 0) timer.refresh();
+    if (body.readableLength > 0 || (body instanceof PulledBody && !body.isAwaited)) timer.refresh();
     else
       body.destroy(new PresageError('ORIGIN_TIMEOUT', undefined, { proxyStatus: 'connection_read_timeout' }));
   }, timeoutMs).unref();
-  body.on('data', () => timer.refresh()).once('close', () => clearTimeout(timer));
+  for (const event of ['data', 'awaited']) body.on(event, () => timer.refresh());
+  body.once('close', () => clearTimeout(timer));
 }
 
 /** Counts a rejection, and returns its error. */

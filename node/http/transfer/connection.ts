@@ -1,10 +1,11 @@
 import { connect, type TLSSocket } from 'node:tls';
 import { isErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
+import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Endpoint } from '../../config/units.ts';
 import { decompress } from '../../platform/compression.ts';
+import { pooled, recycle } from '../../platform/piece-pool.ts';
 import { isHang } from '../../storage/disks/calls.ts';
-import type { ChunkBuffers } from './buffers.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
 
 /** Longest head of a response, bytes. */
@@ -33,7 +34,6 @@ export interface ConnectionOptions {
   /** Fingerprint of the certificate that the peer must present. */
   readonly fingerprint: string;
   readonly own: TransferCertificate;
-  readonly buffers: ChunkBuffers;
   readonly timeouts?: TransferTimeouts;
 }
 
@@ -60,7 +60,6 @@ interface Pending extends RangeRequest {
  */
 export class PeerConnection {
   readonly #socket: TLSSocket;
-  readonly #buffers: ChunkBuffers;
   readonly #timeouts: TransferTimeouts;
   readonly #pending: Pending[] = [];
   readonly #head = Buffer.allocUnsafeSlow(HEAD_MAX);
@@ -78,11 +77,7 @@ export class PeerConnection {
   #chunkTimer: NodeJS.Timeout | undefined;
   #failure: PresageError | undefined;
 
-  private constructor(
-    socket: (onread: OnRead) => TLSSocket,
-    { buffers, timeouts = TIMEOUTS }: ConnectionOptions,
-  ) {
-    this.#buffers = buffers;
+  private constructor(socket: (onread: OnRead) => TLSSocket, { timeouts = TIMEOUTS }: ConnectionOptions) {
     this.#timeouts = timeouts;
     this.#socket = socket({
       buffer: () => this.#nextBuffer(),
@@ -215,7 +210,7 @@ export class PeerConnection {
     const isExpected = this.#isCompressed ? length < request.length : length === request.length;
     if (this.#refused ? !(length <= ERROR_MAX) : !isExpected)
       throw new PresageError('CONTENT_MISMATCH', `expected ${request.length} bytes, got ${length}`);
-    const body = this.#buffers.take();
+    const body = pooled(CHUNK_BYTES);
     const first = Math.min(length, this.#headBytes - end - 4);
     this.#head.copy(body, 0, end + 4, end + 4 + first);
     this.#head.copyWithin(0, end + 4 + first, this.#headBytes);
@@ -236,7 +231,7 @@ export class PeerConnection {
     this.#expect();
     if (this.#refused) {
       request.fail(refusalOf(bytes.toString('latin1')));
-      this.#buffers.release(body);
+      recycle(body);
       return;
     }
     this.#writing += 1;
@@ -251,7 +246,7 @@ export class PeerConnection {
         },
       )
       .finally(() => {
-        if (!isInUse) this.#buffers.release(body);
+        if (!isInUse) recycle(body);
         this.#writing -= 1;
         if (this.#writing === WRITING_MAX - 1) this.#socket.resume();
       });

@@ -3,16 +3,17 @@ import type { AddressInfo, Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { codeOf, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import { type BlobHash, isBlobHash, type PopId } from '../../../protocol/core/ids.ts';
+import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Extent } from '../../../protocol/core/ports/extents.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { prefixOf } from '../../platform/address.ts';
 import { compress, isDense, PROBE_BYTES } from '../../platform/compression.ts';
+import { pooled, recycle } from '../../platform/piece-pool.ts';
 import { keepWarm } from '../../platform/tcp-options.ts';
 import { type BlobPlace, ChunkFile } from '../../storage/blobs/chunk-file.ts';
 import type { Head } from '../http1/request-head.ts';
 import { headerOf } from '../messages/messages.ts';
 import type { ArrivingChunk } from './arriving-chunk.ts';
-import type { ChunkBuffers } from './buffers.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
 import { PEER_IDLE_MS, ServedTransfer } from './served-connection.ts';
 import { SharedFiles } from './shared-files.ts';
@@ -37,9 +38,8 @@ interface ServerDeps {
   /** Returns the file of a blob that this PoP is still fetching. */
   readonly partial: (content: BlobHash) => Promise<ChunkFile> | undefined;
   arriving(content: BlobHash): ArrivingChunk | undefined;
-  /** Takes over a connection; see `body-links/links.ts`. */
+  /** Takes over a connection; see `body-links.ts`. */
   serveLink(child: PopId, link: number, connection: ServedTransfer): void;
-  readonly buffers: ChunkBuffers;
   readonly metrics: Metrics;
 }
 
@@ -186,7 +186,7 @@ export class TransferServer {
 
   async #forward({ socket, write }: ServedTransfer, chunk: ArrivingChunk): Promise<void> {
     const { size } = chunk;
-    const buffer = this.#deps.buffers.take();
+    const buffer = pooled(CHUNK_BYTES);
     let length = 0;
     let written: Promise<void> | undefined;
     this.#sentAt.set(socket, Number.POSITIVE_INFINITY);
@@ -202,7 +202,7 @@ export class TransferServer {
     if (!written) return void socket.destroy();
     await written;
     this.#sentAt.set(socket, performance.now());
-    this.#deps.buffers.release(buffer);
+    recycle(buffer);
   }
 
   async #sendFile(
@@ -231,14 +231,14 @@ export class TransferServer {
           await writeExtent(extent);
           continue;
         }
-        const buffer = this.#deps.buffers.take();
+        const buffer = pooled(CHUNK_BYTES);
         const part = await file.read(buffer, at, end);
         const compressed = acceptsZstd && part.length === end - start ? compress(part) : undefined;
         if (compressed) writeHead(compressed.length, 'Chunk-Encoding: zstd\r\n');
         else if (at === start) writeHead(end - start);
         at += part.length;
         await write(compressed ?? part);
-        this.#deps.buffers.release(buffer);
+        recycle(buffer);
       } finally {
         this.#sentAt.set(socket, performance.now());
       }

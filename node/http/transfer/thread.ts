@@ -9,9 +9,8 @@ import type { Endpoint } from '../../config/units.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
 import { ChunkFile } from '../../storage/blobs/chunk-file.ts';
 import { ArrivingChunk } from './arriving-chunk.ts';
-import { LinkEnds } from './body-links/ends.ts';
-import { ChunkBuffers } from './buffers.ts';
 import { PeerConnection } from './connection.ts';
+import { LinkEnds } from './link-ends.ts';
 import { type ServerOptions, TransferServer } from './server.ts';
 import { SharedFiles } from './shared-files.ts';
 
@@ -42,7 +41,6 @@ interface Link {
 /** Sends and receives blobs in a worker thread, so that encryption, hashes and the disk do not delay clients. */
 export class TransferThread {
   readonly #records = new ThreadRecords();
-  readonly #buffers = new ChunkBuffers();
   readonly #files = new SharedFiles<ChunkFile>();
   /** The latest assembler of each blob that is arriving. */
   readonly #assemblers = new BoundedMap<BlobHash, number>(ARRIVING_MAX);
@@ -65,7 +63,6 @@ export class TransferThread {
     this.#bodies = bodies;
     this.#server = new TransferServer(options, {
       serveLink: (child, link, connection) => bodies.serve(child, link, connection),
-      buffers: this.#buffers,
       metrics: this.#records.metrics,
       arriving: (content) => this.#arriving.get(content),
       partial: (content) => this.#files.get(`${this.#assemblers.get(content)}`),
@@ -216,7 +213,7 @@ export class TransferThread {
     for (const address of addresses) {
       try {
         const { certificate: own } = this.#options!;
-        return await PeerConnection.open(address, { fingerprint, own, buffers: this.#buffers });
+        return await PeerConnection.open(address, { fingerprint, own });
       } catch (error) {
         failure = coded(error);
       }

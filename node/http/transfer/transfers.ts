@@ -12,7 +12,7 @@ import type { Endpoint } from '../../config/units.ts';
 import { publishReport } from '../../platform/thread-report.ts';
 import { startThread } from '../../platform/threads.ts';
 import type { BlobPlace } from '../../storage/blobs/chunk-file.ts';
-import { ThreadBodyLinks } from './body-links/links.ts';
+import { ThreadBodyLinks } from './body-links.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
 import type { ServerOptions } from './server.ts';
 import type { TransferPeer, TransferThread } from './thread.ts';

@@ -283,10 +283,11 @@ export class Spool implements BlobWriter {
   /** Reads bytes that have left the page cache, and compares their chunk with what was written. */
   async #load(fd: number, start: number, length: number): Promise<Uint8Array> {
     await this.#hashing;
+    if (start >= this.#hashed) throw new PresageError('CONTENT_MISSING', 'the bytes could not be hashed');
     const index = Math.floor(start / CHUNK_BYTES);
     const base = index * CHUNK_BYTES;
     const expected = this.#chunks[index] ?? this.#rest;
-    const chunk = Buffer.allocUnsafeSlow(Math.max(0, Math.min(CHUNK_BYTES, this.#hashed - base)));
+    const chunk = Buffer.allocUnsafeSlow(Math.min(CHUNK_BYTES, this.#hashed - base));
     const { bytesRead } = await this.#host.calls
       .run(() => readFile(fd, chunk, 0, chunk.length, HEADER_BYTES + base))
       .catch((error) => {

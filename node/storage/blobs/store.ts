@@ -200,6 +200,10 @@ class FileBlobs implements Blobs {
     }
   }
 
+  admits(optionalBytes: number): boolean {
+    return this.#options.disks.working.every((disk) => this.#disks[disk]!.space.admits(optionalBytes));
+  }
+
   create(options?: StoreOptions, follower?: Follower): BlobWriter {
     return this.#spool(options, follower);
   }

@@ -113,21 +113,26 @@ export class DiskSpace {
   }
 
   /**
-   * Begins a large body with a length. It is accepted if it arrives alone, fits into the free space, or stays within the share
+   * Whether a large body with a length is accepted now: if it arrives alone, fits into the free space, or stays within the share
    * with the others. None of them can be evicted yet, so a few archives would otherwise displace all popular files. Each counts
    * at most as much as this one, so that one huge download does not keep smaller files out of the store.
    */
-  beginSized(size: number): ArrivingBody {
-    const all = this.#sized;
+  admits(size: number): boolean {
     let [together, unwritten] = [size, size];
-    for (const other of all) {
+    for (const other of this.#sized) {
       together += Math.min(size, other.size);
       unwritten += other.size - other.written;
     }
-    const isAccepted =
-      all.size === 0 ||
+    return (
+      this.#sized.size === 0 ||
       together <= ARRIVING_SHARE * this.budget ||
-      unwritten <= this.left - MARGIN_SHARE * this.budget;
+      unwritten <= this.left - MARGIN_SHARE * this.budget
+    );
+  }
+
+  /** Begins such a body. */
+  beginSized(size: number): ArrivingBody {
+    const [all, isAccepted] = [this.#sized, this.admits(size)];
     const own = { size, written: 0 };
     if (isAccepted) all.add(own);
     return {

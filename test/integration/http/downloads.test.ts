@@ -13,7 +13,11 @@ const FILE = randomBytes(12 * MIB + 123);
 const FIRST_BYTES = 3 * MIB;
 
 /** `first` takes over the response to the first request after its first bytes. Without it, that is complete too. */
-async function begin(first?: (response: ServerResponse) => void, type = 'application/zip') {
+async function begin(
+  first?: (response: ServerResponse) => void,
+  type = 'application/zip',
+  budgetBytes = 1024 * MIB,
+) {
   const ranges: (string | undefined)[] = [];
   const origin = createServer(({ headers: { range } }, response) => {
     const [, from = '0', to = ''] = /^bytes=(\d+)-(\d*)$/.exec(range ?? '') ?? [];
@@ -34,12 +38,14 @@ async function begin(first?: (response: ServerResponse) => void, type = 'applica
   const under = await startEdge({
     origin: `http://127.0.0.1:${(origin.address() as AddressInfo).port}`,
     options: { downloadBytesMax: 64 * MIB },
+    blobs: { budgetBytes },
   });
   onTestFinished(async () => {
     origin.close().closeAllConnections();
     await under.close();
   });
-  const open = (range?: string) => request(`${under.url}/file`, { headers: range ? { range } : {} });
+  const open = (range?: string, path = '/file') =>
+    request(under.url + path, { headers: range ? { range } : {} });
   const stored = () => [...under.index.replicas.values()].flat();
   return {
     ranges,
@@ -78,12 +84,12 @@ describe('A download', () => {
   it('does not delay a range beside it, whose slices stay when its client leaves', async () => {
     const { open, read, slices, ranges } = await begin(() => undefined);
     const { body } = await open();
-    const rest = FILE.subarray(4 * MIB);
-    expect((await read(`bytes=${4 * MIB}-`)).equals(rest)).toBe(true);
+    const rest = FILE.subarray(5 * MIB);
+    expect((await read(`bytes=${5 * MIB}-`)).equals(rest)).toBe(true);
     body.on('error', () => undefined).destroy();
-    await expect.poll(slices).toBe(9);
+    await expect.poll(slices).toBe(8);
     const requests = ranges.length;
-    expect((await read(`bytes=${4 * MIB}-`)).equals(rest)).toBe(true);
+    expect((await read(`bytes=${5 * MIB}-`)).equals(rest)).toBe(true);
     expect(ranges).toHaveLength(requests);
   });
 
@@ -102,6 +108,14 @@ describe('A download', () => {
     await closed.promise;
     expect((await read()).equals(FILE)).toBe(true);
     await expect.poll(slices).toBe(13);
+  });
+
+  it('is sliced if the store has no room for it beside the others that are arriving', async () => {
+    const { open, read, slices } = await begin(() => undefined, undefined, 20 * MIB);
+    const { body } = await open(undefined, '/other');
+    expect((await read()).equals(FILE)).toBe(true);
+    await expect.poll(slices).toBe(13);
+    body.on('error', () => undefined).destroy();
   });
 
   it('takes only a small share of a store', () => {

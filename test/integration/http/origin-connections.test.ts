@@ -477,3 +477,27 @@ describe('Timeouts towards the origin', () => {
     expect(bodies).toEqual(['ok', 'ok', 'ok', 'ok']);
   });
 });
+
+it('The timeout of a long body counts only while its reader waits', async () => {
+  const sent = 3 << 20;
+  const origin = createServer((socket) => {
+    socket.write(`HTTP/1.1 200 OK\r\nContent-Length: ${sent + 1}\r\n\r\n${'x'.repeat(sent)}`);
+  });
+  const site = { id: 'test', origin: `http://127.0.0.1:${await listen(origin)}` } as Site;
+  const deps = { clock: realClock, log: silentLog, metrics: new CountingMetrics() };
+  const client = createOrigin({ bodyTimeoutMs: 400 }, deps);
+  closers.push(() => client.close());
+  const request = { site, method: 'GET', path: '/', host: 'a.test', headers: [], fills: 'resource' } as const;
+  const { body } = await client.fetch(request);
+  let [received, hasPaused] = [0, false];
+  const read = async () => {
+    for await (const piece of body) {
+      received += piece.length;
+      if (hasPaused || received < 1 << 20) continue;
+      hasPaused = true;
+      await new Promise((resume) => setTimeout(resume, 900));
+    }
+  };
+  await expect(read()).rejects.toMatchObject({ code: 'ORIGIN_TIMEOUT' });
+  expect(received).toBe(sent);
+});

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, it, vi } from 'vitest';
 import { Gatherer } from '../../../node/http/messages/gatherer.ts';
-import { ACCEPTANCE, FrameReader, frameHeader } from '../../../node/http/transfer/body-links/frames.ts';
+import { ACCEPTANCE, FrameReader, frameHeader } from '../../../node/http/transfer/link-frames.ts';
 import { compress } from '../../../node/platform/compression.ts';
 import { recycle } from '../../../node/platform/piece-pool.ts';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
@@ -60,13 +60,16 @@ it('The frames of a body link arrive whole, however the connection splits them',
         (to[name] = [...(to[name] ?? []), bytes]);
       for (const [response, kind, length] of sent) {
         const plain =
-          kind === 'zstd' ? Buffer.alloc(2_000 + length, length) : PATTERN.subarray(length, 2 * length);
+          kind === 'zstd'
+            ? Buffer.alloc(2_000 + (length >> 1), length)
+            : PATTERN.subarray(length, 2 * length);
         const bytes = kind === 'zstd' ? compress(plain)! : plain;
         wire.push(frameHeader(response, kind, bytes.length), bytes);
         note(expected, `${response} ${kind === 'part'}`, plain);
       }
       const reader = new FrameReader({
         accepted: () => undefined,
+        isFull: () => false,
         received: (response, kind, bytes) => void note(received, `${response} ${kind === 'part'}`, bytes),
       });
       const all = Buffer.concat(wire);
@@ -83,7 +86,7 @@ it('The frames of a body link arrive whole, however the connection splits them',
   );
 });
 
-const bomb = compress(Buffer.alloc(2 * CHUNK_BYTES))!;
+const bomb = compress(Buffer.alloc(CHUNK_BYTES))!;
 
 it.each([
   ['a refusal', [Buffer.from('HTTP/1.1 400 Bad Request\r\n')], 'PEER_REFUSED'],
@@ -91,11 +94,36 @@ it.each([
   ['an empty frame', [ACCEPTANCE, frameHeader(1, 'part', 0)], 'WIRE_SCHEMA'],
   ['an unknown kind', [ACCEPTANCE, frameHeader(1, 'part', 1).fill(9, 12)], 'WIRE_SCHEMA'],
   [
-    'bytes that expand beyond a chunk',
+    'bytes that expand beyond a piece',
     [ACCEPTANCE, frameHeader(1, 'zstd', bomb.length), bomb],
     'CONTENT_MISMATCH',
   ],
 ])('A body link ends with %s', (_, wire, code) => {
-  const reader = new FrameReader({ accepted: () => undefined, received: () => undefined });
+  const reader = new FrameReader({
+    accepted: () => undefined,
+    isFull: () => false,
+    received: () => undefined,
+  });
   expect(() => reader.push(Buffer.concat(wire))).toThrow(expect.objectContaining({ code }));
+});
+
+it('A body link expands only as many frames as its reader has room for', () => {
+  const packed = compress(Buffer.alloc(200_000))!;
+  let [room, frames] = [3, 0];
+  const reader = new FrameReader({
+    accepted: () => undefined,
+    isFull: () => frames >= room,
+    received: () => void frames++,
+  });
+  const read = Buffer.concat(
+    Array(50)
+      .fill([frameHeader(1, 'zstd', packed.length), packed])
+      .flat(),
+  );
+  for (const bytes of [ACCEPTANCE, read, read]) reader.push(bytes);
+  expect(frames).toBe(3);
+  read.fill(0);
+  room = 1_000;
+  reader.resume();
+  expect(frames).toBe(100);
 });

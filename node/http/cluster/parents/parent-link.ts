@@ -1,6 +1,6 @@
 import { coded, PresageError } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
-import { CHUNK_BYTES } from '../../../../protocol/core/ports/blobs.ts';
+import { CHUNK_BYTES, PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
 import type { Streams } from '../../../../protocol/core/ports/streams.ts';
 import type { LinkedBytes, Transfers } from '../../../../protocol/core/ports/transfers.ts';
 import type { World } from '../../../../protocol/core/ports/world.ts';
@@ -27,7 +27,9 @@ const RELINK_MS = 10_000;
 /** Rate that the window of a response allows: 400 Mbit/s. */
 const BYTES_PER_MS = 50_000;
 /** The windows of one response, and of all responses from one parent, bytes. */
-const WINDOW = { least: 4 * CHUNK_BYTES, most: 12 << 20, shared: 32 << 20 };
+const WINDOW = { least: 4 * PIECE_BYTES, most: 8 << 20, shared: 32 << 20 };
+/** What the window of a response on the body link has in addition, because that moves whole chunks. */
+const LINKED_BYTES = 3 * CHUNK_BYTES;
 
 export interface ParentLinkDeps extends Pick<World, 'clock' | 'random'> {
   readonly streams: Streams;
@@ -123,7 +125,7 @@ export class ParentLink {
     const response: ParentResponse = new ParentResponse({
       ...options,
       clock,
-      windowBytes: () => this.#windowBytes(),
+      windowBytes: (isLinked) => this.#windowBytes(isLinked),
       hasLink: (link) => this.#bodies?.id === link,
       closed: () => {
         this.#open.delete(id);
@@ -183,9 +185,14 @@ export class ParentLink {
     return undefined;
   }
 
-  #windowBytes(): number {
+  #windowBytes(isLinked: boolean): number {
     const ofPath = WINDOW.least + BYTES_PER_MS * this.#deps.fetchTimes.peer(this.pop).roundTripMs;
-    return Math.ceil(Math.min(ofPath, WINDOW.most, WINDOW.shared / (1 + this.#open.size)));
+    return Math.ceil(
+      Math.min(
+        Math.min(ofPath, WINDOW.most) + (isLinked ? LINKED_BYTES : 0),
+        WINDOW.shared / (1 + this.#open.size),
+      ),
+    );
   }
 
   readonly #tick = (): void => {

@@ -22,7 +22,7 @@ const REPORT_MS = 15_000;
 export interface ResponseLink {
   readonly clock: Pick<Clock, 'monotonic'>;
   /** The bytes that may be unread or on their way. */
-  windowBytes(): number;
+  windowBytes(isLinked: boolean): number;
   /** See `ChildCall.until`. */
   allow(until: number): void;
   /** Whether the child has this body link open. */
@@ -57,7 +57,7 @@ export class ParentResponse {
 
   constructor(link: ResponseLink) {
     this.#link = link;
-    this.until = untilOf(0, link.windowBytes());
+    this.until = link.windowBytes(false);
   }
 
   /** Aborts when the call is no longer needed. */
@@ -160,11 +160,12 @@ export class ParentResponse {
       for (const piece of this.#pieces.splice(0)) {
         read += piece.length;
         count(piece.length);
-        const window = this.#link.windowBytes();
-        const isDue = read + window >= this.until + window / 2 || clock.monotonic() >= reportedAt + REPORT_MS;
+        const window = this.#link.windowBytes(this.isLinked);
+        const step = this.isLinked ? Math.min(window / 2, 2 * CHUNK_BYTES) : window / 4;
+        const isDue = read + window >= this.until + step || clock.monotonic() >= reportedAt + REPORT_MS;
         if (isDue && this.until < (length ?? Number.POSITIVE_INFINITY)) {
           // The window may have shrunk, and a parent ignores a position that it already has.
-          this.until = Math.max(untilOf(read, window), this.until + 1);
+          this.until = Math.max(this.isLinked ? untilOf(read, window) : read + window, this.until + 1);
           reportedAt = clock.monotonic();
           this.#link.allow(this.until);
         }

@@ -1,4 +1,3 @@
-import { Readable } from 'node:stream';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import { PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
 import { ownCopy, pooledCopy } from '../../../platform/piece-pool.ts';
@@ -7,6 +6,7 @@ import { SAFE_METHODS } from '../../messages/messages.ts';
 import { WholeBody } from '../../messages/origin-body.ts';
 import type { Attendance, OriginCall, RawResponse, Tunnel } from '../../messages/origin-call.ts';
 import { forEachLine } from '../../semantics/fields.ts';
+import { PulledBody } from './pulled-body.ts';
 import type { ParsedResponseHead } from './response-head.ts';
 
 /** Shared reason for aborts, which saves a stack trace for each. */
@@ -47,7 +47,7 @@ export class PendingCall {
   #isAnswered = false;
   /** The parts of the body in the current read, which the next one overwrites. */
   readonly #pieces: Buffer[] = [];
-  #stream: Readable | undefined;
+  #stream: PulledBody | undefined;
   /** Set for a long body that goes to the store. */
   #gatherer: Gatherer | undefined;
   /** Is 0 while the reader waits for a piece. */
@@ -125,15 +125,19 @@ export class PendingCall {
       const parts = this.#pieces.splice(0);
       return new WholeBody(this.request.isForStore ? ownCopy(parts) : Buffer.concat(parts));
     }
-    const stream = new Readable({
+    const { length = 0 } = this.#head ?? {};
+    const isGathered = this.request.isForStore && length > PIECE_BYTES;
+    const stream = new PulledBody({
       // A stream of bytes would join its pieces in a new buffer.
       objectMode: true,
-      // Ask for a piece only when the reader does, so that a paused download holds no gathered one.
-      highWaterMark: 0,
+      // Gather a piece only when the reader asks for it, so that a paused download holds none.
+      highWaterMark: isGathered ? 0 : 1,
       read: () => {
         this.#unreadBytes = 0;
+        stream.isAwaited = true;
+        stream.emit('awaited');
         this.#gatherer?.resume();
-        if (this.#unreadBytes === 0) this.connection?.resume();
+        if (stream.isAwaited) this.connection?.resume();
       },
       destroy: (error, done) => {
         this.#unlink();
@@ -142,8 +146,7 @@ export class PendingCall {
       },
     }).on('error', ignore);
     this.#stream = stream;
-    const { length = 0 } = this.#head ?? {};
-    if (this.request.isForStore && length > PIECE_BYTES)
+    if (isGathered)
       this.#gatherer = new Gatherer(length, { take: this.#push, isWaiting: () => this.#unreadBytes === 0 });
     this.#flush();
     return this.#failure ? stream.destroy(this.#failure) : stream;
@@ -159,8 +162,9 @@ export class PendingCall {
 
   readonly #push = (piece: Buffer): void => {
     this.#unreadBytes += Math.max(piece.length, UNREAD_BYTES.leastOfPiece);
-    const isFull = this.#gatherer !== undefined || this.#unreadBytes >= UNREAD_BYTES.most;
-    if (!this.#stream?.push(piece) && isFull) this.connection?.pause();
+    if (this.#stream) this.#stream.isAwaited = false;
+    const isFull = !this.#stream?.push(piece) && this.#unreadBytes >= UNREAD_BYTES.most;
+    if (isFull || (this.#gatherer && this.#unreadBytes > 0)) this.connection?.pause();
   };
 
   readonly #abort = (): void => {

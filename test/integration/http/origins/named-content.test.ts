@@ -31,6 +31,7 @@ describe('Content that its URL names by hash', () => {
 describe('Content with Content-Encoding that its URL names by hash', () => {
   it.each([
     ['decoded', 100, 1],
+    ['decoded', 2 << 20, 1],
     ['coded', 100, 1],
     ['other', 100, 2],
     ['coded', 5 << 20, 1],

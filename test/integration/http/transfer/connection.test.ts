@@ -3,7 +3,6 @@ import type { AddressInfo } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { zstdCompressSync } from 'node:zlib';
 import { afterEach, describe, expect, it } from 'vitest';
-import { ChunkBuffers } from '../../../../node/http/transfer/buffers.ts';
 import { createCertificate, fingerprintOf } from '../../../../node/http/transfer/certificate.ts';
 import { PeerConnection } from '../../../../node/http/transfer/connection.ts';
 import type { BlobHash } from '../../../../protocol/core/ids.ts';
@@ -38,7 +37,6 @@ async function connectTo(
   const connection = await PeerConnection.open(address, {
     fingerprint: expected,
     own,
-    buffers: new ChunkBuffers(),
     timeouts: { silenceMs: 300, chunkMs: 1_000 },
   });
   open.push(connection);

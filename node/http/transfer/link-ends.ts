@@ -1,19 +1,18 @@
 import { connect, type TLSSocket } from 'node:tls';
 import type { MessagePort } from 'node:worker_threads';
-import { PresageError } from '../../../../protocol/core/errors.ts';
-import type { PopId } from '../../../../protocol/core/ids.ts';
-import { CHUNK_BYTES } from '../../../../protocol/core/ports/blobs.ts';
-import type { Endpoint } from '../../../config/units.ts';
-import { compress } from '../../../platform/compression.ts';
-import { OpenFile } from '../../../platform/open-file.ts';
-import { preparePageCache } from '../../../platform/page-cache.ts';
-import { adopt, pooled, recycle } from '../../../platform/piece-pool.ts';
-import { WRITE_BYTES } from '../../messages/write-lengths.ts';
-import type { LentExtent } from '../../threads/link.ts';
-import { fingerprintOf, type TransferCertificate } from '../certificate.ts';
-import { CONNECT_MS, PROBE_MS } from '../connection.ts';
-import type { ServedTransfer } from '../served-connection.ts';
-import { ACCEPTANCE, FrameReader, frameHeader } from './frames.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import { CHUNK_BYTES, PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { Endpoint } from '../../config/units.ts';
+import { compress, isDense } from '../../platform/compression.ts';
+import { OpenFile } from '../../platform/open-file.ts';
+import { preparePageCache } from '../../platform/page-cache.ts';
+import { adopt, pooled, recycle } from '../../platform/piece-pool.ts';
+import type { LentExtent } from '../threads/link.ts';
+import { fingerprintOf, type TransferCertificate } from './certificate.ts';
+import { CONNECT_MS, PROBE_MS } from './connection.ts';
+import { ACCEPTANCE, FrameReader, frameHeader } from './link-frames.ts';
+import type { ServedTransfer } from './served-connection.ts';
 
 /** Frames that the main thread has not taken yet, at which a link stops reading. */
 const UNTAKEN_MAX = 16;
@@ -46,7 +45,8 @@ export interface Parent {
 
 interface ToParent {
   readonly pop: PopId;
-  socket: TLSSocket | undefined;
+  socket?: TLSSocket;
+  reader?: FrameReader;
   untaken: number;
 }
 
@@ -105,7 +105,7 @@ export class LinkEnds {
 
   /** Tries the addresses of a parent in order, and reads its frames until the connection closes. */
   async #open(link: number, pop: PopId, parent: Parent | undefined): Promise<void> {
-    const end: ToParent = { pop, socket: undefined, untaken: 0 };
+    const end: ToParent = { pop, untaken: 0 };
     let isAccepted = false;
     const reader = () =>
       new FrameReader({
@@ -114,6 +114,7 @@ export class LinkEnds {
           end.socket?.setTimeout(0).setKeepAlive(true, PROBE_MS);
           this.#tell(['opened', link]);
         },
+        isFull: () => end.untaken >= UNTAKEN_MAX,
         received: (response, kind, { buffer, length }) => {
           end.untaken += 1;
           this.#port.postMessage([kind, link, response, buffer, length] satisfies FromEnds, [buffer]);
@@ -122,7 +123,8 @@ export class LinkEnds {
     this.#parents.set(link, end);
     for (const address of parent?.addresses ?? []) {
       if (isAccepted || !this.#parents.has(link)) break;
-      const socket = this.#connect(address, reader(), () => end.untaken < UNTAKEN_MAX);
+      end.reader = reader();
+      const socket = this.#connect(address, (bytes) => read(end, bytes));
       end.socket = socket;
       socket.once('secureConnect', () => {
         const certificate = socket.getPeerX509Certificate();
@@ -135,16 +137,8 @@ export class LinkEnds {
     this.#tell(['closed', link]);
   }
 
-  #connect(address: Endpoint, reader: FrameReader, hasRoom: () => boolean): TLSSocket {
-    const callback = (length: number): boolean => {
-      try {
-        if (!socket.destroyed) reader.push(INBOX.subarray(0, length));
-      } catch {
-        socket.destroy();
-      }
-      if (!hasRoom()) socket.pause();
-      return hasRoom();
-    };
+  #connect(address: Endpoint, received: (bytes: Buffer) => boolean): TLSSocket {
+    const callback = (length: number) => received(INBOX.subarray(0, length));
     const identity = { cert: this.#own.certificate, key: this.#own.key, rejectUnauthorized: false };
     const options = { ...address, ...identity, timeout: CONNECT_MS, onread: { buffer: INBOX, callback } };
     const socket = connect({ ...options, minVersion: 'TLSv1.3' });
@@ -159,12 +153,26 @@ export class LinkEnds {
   #taken(link: number, spare: ArrayBuffer | undefined): void {
     if (spare) recycle(adopt(spare, spare.byteLength));
     const end = this.#parents.get(link);
-    if (end && --end.untaken === UNTAKEN_MAX - 1) end.socket?.resume();
+    if (end && --end.untaken < UNTAKEN_MAX && read(end) && end.socket?.isPaused()) end.socket.resume();
   }
 
   #tell(message: FromEnds): void {
     this.#port.postMessage(message);
   }
+}
+
+/** Parses new bytes of a link, or else those that were held back. Returns whether more may be read. */
+function read(end: ToParent, bytes?: Buffer): boolean {
+  const { socket, reader } = end;
+  if (!socket || socket.destroyed) return false;
+  try {
+    if (bytes) reader?.push(bytes);
+    else reader?.resume();
+  } catch {
+    socket.destroy();
+  }
+  if (end.untaken >= UNTAKEN_MAX) socket.pause();
+  return end.untaken < UNTAKEN_MAX;
 }
 
 /** Never rejects. */
@@ -176,13 +184,17 @@ async function writeFrame(
 ): Promise<SendResult> {
   const plain = 'buffer' in payload ? adopt(payload.buffer, payload.length) : readCached(payload);
   if (!plain) return 'uncached';
-  const packed = kind === 'compressible' ? compress(plain) : undefined;
-  const bytes = packed ?? plain;
+  // Compress short frames. The child sees nothing of one before its end, and would take a slow link for dead.
+  const isPacked = kind === 'compressible' && !isDense(plain);
   try {
-    socket.write(frameHeader(response, packed ? 'zstd' : kind === 'part' ? kind : 'piece', bytes.length));
+    if (!isPacked) socket.write(frameHeader(response, kind === 'part' ? kind : 'piece', plain.length));
     // Write in steps, because a TLS connection keeps a buffer for its longest write.
-    for (let at = 0; at < bytes.length; at += WRITE_BYTES.long)
-      await write(bytes.subarray(at, at + WRITE_BYTES.long));
+    for (let at = 0; at < plain.length; at += PIECE_BYTES) {
+      const part = plain.subarray(at, at + PIECE_BYTES);
+      const packed = isPacked ? compress(part) : undefined;
+      if (isPacked) socket.write(frameHeader(response, packed ? 'zstd' : 'piece', (packed ?? part).length));
+      await write(packed ?? part);
+    }
     recycle(plain);
   } catch {
     socket.destroy();

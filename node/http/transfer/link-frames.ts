@@ -1,14 +1,14 @@
-import { PresageError } from '../../../../protocol/core/errors.ts';
-import { CHUNK_BYTES } from '../../../../protocol/core/ports/blobs.ts';
-import { decompress } from '../../../platform/compression.ts';
-import { pooledCopy } from '../../../platform/piece-pool.ts';
-import { Gatherer } from '../../messages/gatherer.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { CHUNK_BYTES, PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import { decompress } from '../../platform/compression.ts';
+import { pooledCopy } from '../../platform/piece-pool.ts';
+import { Gatherer } from '../messages/gatherer.ts';
 
 /** The parent's answer to `GET /bodies/LINK`. Frames follow until the connection closes. */
 export const ACCEPTANCE = Buffer.from('HTTP/1.1 200 OK\r\n\r\n', 'latin1');
 /** `response (8, a double) | payload length (4) | kind (1)`, big endian */
 const HEADER_BYTES = 13;
-/** The payload is a part of a body, the same compressed, or a `ParentPart` as libp2p would carry it. */
+/** The payload is a part of a body, at most `PIECE_BYTES` of it compressed, or a `ParentPart` as libp2p would carry it. */
 export const FRAME_KINDS = ['piece', 'zstd', 'part'] as const;
 type FrameKind = (typeof FRAME_KINDS)[number];
 
@@ -20,6 +20,8 @@ export function frameHeader(response: number, kind: FrameKind, length: number): 
 
 export interface FrameSink {
   accepted(): void;
+  /** Whether no further frame may begin. A few compressed bytes can expand to a piece each. */
+  isFull(): boolean;
   /** `bytes` start a buffer of their own. */
   received(response: number, kind: 'piece' | 'part', bytes: Buffer<ArrayBuffer>): void;
 }
@@ -28,6 +30,8 @@ export interface FrameSink {
 export class FrameReader {
   readonly #sink: FrameSink;
   readonly #header = Buffer.alloc(HEADER_BYTES);
+  /** Copies of the reads that came while the sink was full. */
+  readonly #held: Buffer[] = [];
   #acceptedBytes = 0;
   #headerBytes = 0;
   /** Bytes of the current payload that have not arrived. */
@@ -40,6 +44,20 @@ export class FrameReader {
 
   /** Copies what it needs. Throws `PEER_REFUSED`, `WIRE_*` or `CONTENT_MISMATCH`. */
   push(bytes: Buffer): void {
+    const rest = this.#held.length > 0 ? bytes : this.#parse(bytes);
+    if (rest) this.#held.push(Buffer.from(rest));
+  }
+
+  /** Continues when the sink has room again. Throws like `push`. */
+  resume(): void {
+    while (this.#held[0] && !this.#sink.isFull()) {
+      const rest = this.#parse(this.#held.shift() as Buffer);
+      if (rest) this.#held.unshift(rest);
+    }
+  }
+
+  /** Returns the bytes for which the sink has no room. */
+  #parse(bytes: Buffer): Buffer | undefined {
     for (let at = this.#accept(bytes); at < bytes.length; ) {
       if (this.#left > 0) {
         const part = bytes.subarray(at, at + this.#left);
@@ -48,11 +66,13 @@ export class FrameReader {
         this.#payload?.add(part);
         continue;
       }
+      if (this.#sink.isFull()) return bytes.subarray(at);
       const copied = bytes.copy(this.#header, this.#headerBytes, at);
       at += copied;
       this.#headerBytes = (this.#headerBytes + copied) % HEADER_BYTES;
       if (this.#headerBytes === 0) this.#begin();
     }
+    return undefined;
   }
 
   /** Returns how many of the bytes belong to the acceptance. */
@@ -85,7 +105,7 @@ export class FrameReader {
         part.copy(whole, length - this.#left - part.length);
         if (this.#left > 0) return;
         if (kind === 'part') this.#sink.received(response, kind, whole);
-        else this.#sink.received(response, 'piece', pooledCopy([decompress(whole, CHUNK_BYTES)]));
+        else this.#sink.received(response, 'piece', pooledCopy([decompress(whole, PIECE_BYTES)]));
       },
     };
   }

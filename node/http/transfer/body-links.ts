@@ -1,12 +1,12 @@
 import { MessageChannel, type MessagePort } from 'node:worker_threads';
-import { PresageError } from '../../../../protocol/core/errors.ts';
-import type { PopId } from '../../../../protocol/core/ids.ts';
-import { Extent } from '../../../../protocol/core/ports/extents.ts';
-import type { Metrics } from '../../../../protocol/core/ports/metrics.ts';
-import type { BodyLinks, LinkReceiver, LinkSender } from '../../../../protocol/core/ports/transfers.ts';
-import { PARENT_PROTOCOL } from '../../../../protocol/replication/parent-messages.ts';
-import { adopt, pooledCopy, takeIdle } from '../../../platform/piece-pool.ts';
-import type { FromEnds, Outgoing, Payload, SendResult, ToEnds } from './ends.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import { Extent } from '../../../protocol/core/ports/extents.ts';
+import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { BodyLinks, LinkReceiver, LinkSender } from '../../../protocol/core/ports/transfers.ts';
+import { PARENT_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
+import { adopt, pooledCopy, takeIdle } from '../../platform/piece-pool.ts';
+import type { FromEnds, Outgoing, Payload, SendResult, ToEnds } from './link-ends.ts';
 
 // Body links carry the long bodies of a parent between two transfer threads. On libp2p, the main threads of both PoPs
 // would encrypt and copy each byte.
