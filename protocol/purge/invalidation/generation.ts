@@ -67,7 +67,7 @@ export class PurgeGeneration {
     const kind = 2 * this.#issuers.indexOf(issuer) + Number(soft);
     const [high, low] = [wordAt(target.scope, 0), wordAt(target.scope, 8)];
     const bucket = this.#bucketOf(high, low);
-    // A repetition counts too, or the batches of a generation would have no limit.
+    // Count a repeated scope too, or a generation could take an unlimited number of batches.
     this.size += 1;
     let row = this.#buckets[bucket]!;
     while (row !== 0 && !(this.#kinds[row] === kind && this.#hasScope(row, high, low)))

@@ -217,7 +217,8 @@ export class PurgeSet implements NoticeKind<Purge> {
     const own = this.#issuers.get(this.#options.self);
     const isNew = targets.some(({ scope: hash }) => !this.#scopes.get(hash)?.has(this.#options.self));
     const isSurplus = own && isNew && own.entries.size >= this.#share();
-    // Concurrent purges must not each purge the site. It is repeated only in case that purge has failed.
+    // Add a purge of the whole site only to the first surplus purge, or concurrent ones would each purge the site.
+    // Repeat it at intervals, in case it has failed.
     const widest =
       isSurplus && this.#surplus++ % MIN_PURGES_PER_ISSUER === 0 ? this.#fullestSite(own.entries) : undefined;
     const purges = targets.map((target) => ({ target, soft }));
@@ -278,7 +279,7 @@ export class PurgeSet implements NoticeKind<Purge> {
 
   /** Throws `MAILBOX_FULL` if the issuer has more purges than a correct PoP keeps, or `PURGE_LIMITED`. */
   checkLimits(purge: PurgeNotice, now: number, isCertified = true): void {
-    // A peer must not use up the budget of another PoP by replaying its old purges.
+    // Do not charge for a replaced purge, or a peer could use up another PoP's budget by replaying its old purges.
     if (this.#isReplaced(purge)) return;
     const { issuer } = purge;
     const count = this.#issuers.get(issuer)?.entries.size ?? 0;

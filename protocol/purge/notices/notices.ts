@@ -283,7 +283,7 @@ export class Notices {
     const isNews = (one: Notice) => one.issuer !== from && !this.#fanout.isInTransit(one, this.#now);
     if (fresh.some(isNews)) this.#peers.markOthersOutOfSync(from, this.#timers.now);
     const reply: NoticesReply = { type: 'push', acknowledged: known };
-    // A known notice waits too, because the one that replaced it may not be on disk yet.
+    // Wait for the disk even if no notice is new: a known one, or the one that replaced it, may not be written yet.
     this.#writes.whenDurable(
       () => this.#effects.push({ type: 'reply', token, reply }),
       (code) => this.#refuse(token, new PresageError(code)),

@@ -26,7 +26,7 @@ export class LedgerRepair {
 
   tick({ roster, inSync, hasOwnPurges }: RepairState): 'wait' | 'restored' | 'purge-all' {
     const hasAskedAll = roster.length > 0 && roster.every((pop) => this.#reconciled.has(pop));
-    // These count from the next tick on, when they have also introduced the PoPs that they know.
+    // Count these peers only from the next tick on, when the PoPs that they know are in `roster` too.
     for (const pop of inSync) this.#reconciled.add(pop);
     this.#ticks += 1;
     if (hasAskedAll) return hasOwnPurges ? 'restored' : 'purge-all';

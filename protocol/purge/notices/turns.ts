@@ -28,7 +28,7 @@ export async function inTurns<Request extends object, Result>(
   for (const following of requests) {
     if (next) {
       const result = issue(next, false);
-      // It may fail while the loop waits for another one.
+      // Prevent an unhandled rejection if this request fails while the loop waits for another one.
       result.catch(() => undefined);
       issued.push(result);
     }
