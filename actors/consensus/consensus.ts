@@ -150,7 +150,7 @@ async function readRecords(deps: ConsensusDeps): Promise<Records> {
       records[kind].set(key.join('/'), value);
     }
   }
-  // On a full disk, they stay until the next start.
+  // Delete the records of other chains. If that fails, as on a full disk, they stay until the next start.
   await table.batch(foreign.map((key) => ({ type: 'del', key }))).catch(() => undefined);
   return records;
 }
@@ -177,7 +177,7 @@ class GenerationConsensus {
     this.chainId = chainIdOf(deps);
     this.#channel = channelOf(generation?.id);
     const { clock } = context;
-    // The next generation takes over the machine, which must get no result of this one's work.
+    // Drop results that arrive after this generation has ended, because the next one takes over the machine.
     const pipe: typeof context.pipe = (work, handle) =>
       context.pipe(work, (result) => this.#hasEnded || handle?.(result));
     const open = (bytes: Uint8Array) => (this.#hasEnded ? undefined : this.#channel.unwrap(bytes));

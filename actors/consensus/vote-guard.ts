@@ -41,7 +41,7 @@ export class VoteGuard {
       await table.batch(writes, options);
       const own = this.#witness && writes.findLast(({ key }) => key.endsWith(OWN));
       const mark = own?.type === 'put' && markOf(own.key, spec.encode(own.value));
-      // The witness follows the database, so that a crash between the two does not look like a loss.
+      // Write the witness file after the database, so that a crash between the two does not look like lost votes.
       if (mark) await this.#witness?.write(mark);
     };
     return {
@@ -66,7 +66,7 @@ export class VoteGuard {
         isLost = (mark[0] - witnessed[0] || mark[1] - witnessed[1]) < 0;
         if (isLost) continue;
       }
-      // After a crash between the two writes, these votes are about to be sent for the first time.
+      // Update the witness file before these votes are sent, because a crash may have left them only in the database.
       if (mark && !isLost) await this.#witness?.write(mark).catch(() => undefined);
       yield [key, value];
     }

@@ -85,7 +85,7 @@ class Announcer implements Behavior<Message> {
       this.#announcements.set(author, list);
       return { verdict: 'accept' };
     });
-    // Where demand time is fast, as in the demo, the time before the start is short.
+    // Tick more often where demand time is fast, as in the demo, or the ticks could miss the lead time before a start.
     context.every(Math.min(TICK_MS, LEAD_MS / 4 / deps.demand.speed), { type: 'tick' });
   }
 
@@ -163,7 +163,8 @@ class Announcer implements Behavior<Message> {
 
   async #publish(): Promise<void> {
     this.#publishedAt = this.#context.clock.monotonic();
-    // An empty list replaces the earlier one, also at PoPs that have missed the cancellation or do not know that call.
+    // After a cancellation, publish even an empty list. It replaces the earlier one at PoPs that have missed the
+    // cancellation or do not know that call.
     if (this.#own.length === 0 && this.#deps.demand.now() > this.#cancelledUntil) return;
     await publish(this.#context, this.#deps.gossip, ANNOUNCEMENT_TOPIC, this.#own);
   }

@@ -64,7 +64,7 @@ export class DemandArchive {
   async #write(planner: PlannerHandle): Promise<void> {
     const { history, learned, accuracy, log, metrics } = this.#deps;
     try {
-      // Counted first, because summaries keep changing rows meanwhile.
+      // Count the rows first, or the loop might never end, because summaries keep changing rows meanwhile.
       for (let left = await planner.changedRowCount(); left > 0; ) {
         const rows = await planner.takeChangedRows(BATCH.savedSeries);
         if (rows.length === 0) break;

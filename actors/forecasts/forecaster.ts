@@ -358,7 +358,7 @@ class Forecaster implements Behavior<Message> {
     try {
       await this.#planner.forecast({ now, windowMs: epochMs * demand.speed, ...(network && { network }) });
     } catch (error) {
-      // Stopping the actor ends its thread, which is no failure. A stopped actor ignores piped results.
+      // Report through `pipe`, which a stopped actor ignores: stopping ends the thread, but is no failure.
       this.#context.pipe(Promise.resolve(codeOf(error)), (code) => {
         metrics.count('errors_total', { code });
         log.warn('forecasts failed for this epoch', { code });

@@ -57,7 +57,7 @@ class SequencePredictor implements Behavior<SequencePredictorMessage> {
     const { peers, tracks } = this.#deps;
     if (peers.connected().length === 0) return;
     const steps: SequenceStep<Key16>[] = [];
-    // A URL with a query may be personal even if its response is not.
+    // Skip URLs with a query, which may be personal even if the response is not.
     for (const { key16, site, clientPrefix, shareable, query, isCold = false } of requests)
       if (shareable && !query && tracks(site))
         steps.push({ site, client: clientPrefix, file: key16, isCold });
@@ -70,7 +70,7 @@ class SequencePredictor implements Behavior<SequencePredictorMessage> {
     const { streams, audience, nameOf, learn } = this.#deps;
     const { peer, recent } = question;
     const { site } = question.visit;
-    // The charter may have changed since the peer sent the first stretch.
+    // Check the peer before each call, because the charter may have excluded it from the site since its last reply.
     const reply: Promise<SequenceReply> = audience.allows(site, peer)
       ? streams
           .call(peer, SEQUENCE_PROTOCOL, { site, recent }, { deadlineMs: DEADLINE_MS })

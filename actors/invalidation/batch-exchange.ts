@@ -59,7 +59,7 @@ export class BatchExchange {
       const batches = wanted ? await archive.after(wanted, progress.get(wanted) ?? 0) : [];
       return { progress: archive.progress, batches };
     });
-    // A peer may come back with an older disk.
+    // Forget the progress of a peer that disconnects, because it may come back with an older disk.
     this.#unwatch = peers.watch((peer, up) => up || purges.peerProgress.delete(peer));
   }
 
@@ -90,7 +90,7 @@ export class BatchExchange {
     for (let calls = 0; calls < CALLS_MAX && !this.#isClosed; calls += 1) {
       const wanted = this.#wantedOf(reply.progress);
       if (!wanted) {
-        // The peer accepts replicas only if it knows how far this PoP has come.
+        // Send the peer this PoP's new progress, or it may refuse replicas from here as not checked against purges.
         if (calls > 0) await this.#call(peer, undefined);
         this.#compared.add(peer);
         const lacked = seriesBehind(reply.progress, archive.progress);

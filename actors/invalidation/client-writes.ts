@@ -78,7 +78,7 @@ export class ClientWrites {
     this.deletions = new OwnDeletions(deps.saved, index, deps.missedWrites, (head) => this.purgeSlices(head));
     this.#limit = declareLimit(metrics, 'purge.writes', { max: DUE_MAX, used: () => purges.writes.size });
     index.catalogue.peers.onHeld = (key16, holder) => this.#announced(key16, holder);
-    // A peer that has not been told would otherwise bring the old response back to this PoP.
+    // Watch the unreported writes again after a restart, or a peer could bring the old response back to this PoP.
     for (const { site, key16, soft } of this.unreported.writes) {
       const hashes = purges.hashesOf(site);
       if (hashes) purges.writes.watch({ hashes, at: deps.clock.now(), target: hashes.url(key16), soft });
@@ -107,7 +107,7 @@ export class ClientWrites {
     const hashes = purges.hashesOf(site);
     if (!hashes) return;
     const target = hashes.url(key16);
-    // A soft purge that is being issued would count for this write.
+    // Wait for a purge of this URL that is being issued. It may be soft, and would still count as covering this write.
     await atMost(clock, WAIT_MS, this.issuing.get(target.scope) ?? Promise.resolve());
     const write = this.#add({ hashes, at: clock.now(), target, soft: false, isSliced: true });
     if (write) await this.#purge([{ site, key16, isReplaced: true }], [write]);
@@ -187,7 +187,7 @@ export class ClientWrites {
       purges.writes.watch(own);
       this.#report(change);
     }
-    // Frameworks request the data of a page with a further parameter, such as `_rsc` of Next.js.
+    // Purge the page's other URLs by prefix: frameworks request its data with a parameter, such as `_rsc` of Next.js.
     const prefixes = views.filter((view) => (isPosted && isStored) || catalogue.stems.has(view));
     const folder = key.replace(/\/?(?:\?.*)?$/, '/');
     if (isFolder === 'unknown' ? catalogue.stems.has(folder) : isFolder) prefixes.push(folder);
@@ -223,9 +223,10 @@ export class ClientWrites {
     } = this.#deps;
     const write = purges.writes.watched(key16);
     if (!write || this.#deps.streams.speaks(pop, WRITES_PROTOCOL)) return;
-    // The replicas of this PoP are younger than the write.
+    // Do not purge content that this PoP stores too, because its own replicas are newer than the write.
     if (catalogue.get(key16).some((replica) => replica.content === content)) return;
-    // New files are often replicated at once. A wrong clock only leaves a peer with its response until that expires.
+    // Do not purge a new file that was stored after the write, because new files are often replicated at once. If a
+    // clock is wrong, the peer only keeps its response until that expires.
     const storedAt = catalogue.versions.get(variantId(key16, variant))?.stamp.time ?? 0;
     if (write.isCreated && storedAt > write.at) return;
     this.#add({ ...write, soft: write.soft || clock.now() - write.at > ANNOUNCEMENT_MS });

@@ -73,7 +73,7 @@ export class MissedWrites {
     const deletions = [...this.#keys].map((key16) => ({ type: 'del' as const, key: PREFIX + key16 }));
     this.#keys.clear();
     this.#tags.clear();
-    // The next start tries again.
+    // Ignore a failed deletion: the next start loads these rows and tries again.
     await this.#meta.batch(deletions).catch(() => undefined);
   }
 

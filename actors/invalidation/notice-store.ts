@@ -165,7 +165,7 @@ export class NoticeStore {
       }
     }
     await this.#detectLoss(summary);
-    // On a full disk this fails, and the next start tries again.
+    // Delete the replaced notices. On a full disk this fails, and the next start tries again.
     if (replaced.length > 0) this.write([], replaced).catch(() => undefined);
   }
 
@@ -187,9 +187,9 @@ export class NoticeStore {
       metrics.count('errors_total', { code: 'STORE_CORRUPT' });
       log.warn('the witness file of the purges is damaged or missing, and is written again');
     }
-    // After a crash between the two writes, the last notices would be acknowledged without a witness.
+    // Update a witness file that a crash left behind the database, or a loss of the last notices would go unnoticed.
     if (witnessed < generation) await this.#writeCheckpoint().catch(this.#failed);
-    // An empty file would need space for the first purge, which a full disk does not have.
+    // Fill an empty witness file now, or the first purge would need new space for it, which a full disk does not have.
     else if (!checkpoint && !this.damaged) await this.#writeCheckpoint().catch(this.#failed);
   }
 
@@ -308,7 +308,7 @@ export class NoticeStore {
     };
     await this.#table.batch([...writes, { type: 'put', key: SUMMARY, value: summary }], { sync: true });
     for (const { notice } of changes) this.#toggle(notice);
-    // The witness follows the database, so that a crash between the two does not look like a loss.
+    // Write the witness file after the database, so that a crash between the two does not look like lost notices.
     await this.#writeCheckpoint();
   }
 

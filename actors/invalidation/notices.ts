@@ -259,7 +259,7 @@ class NoticesActor implements Behavior<Message> {
       settled: ({ token, result }) => takeFrom(this.#issues, token)?.ok(result),
       refused: ({ token, error }) => {
         if (error.code === 'PURGE_LIMITED') this.#purgeBudget.reject();
-        // Requests of peers and of operators share one sequence of tokens.
+        // Try both maps. Requests of peers and of operators share one sequence of tokens, so at most one has it.
         takeFrom(this.#requests, token)?.reject(error);
         takeFrom(this.#issues, token)?.fail(error);
       },
@@ -283,7 +283,7 @@ class NoticesActor implements Behavior<Message> {
     if (applied.length === 0) return;
     metrics.count('purges_applied_total', {}, applied.length);
     const now = this.#context.clock.now();
-    // The number of a notice is the time of its issuer.
+    // Measure the latency from `seq`, which follows the clock of the issuer.
     for (const { seq: issuedAt } of applied)
       metrics.observe('purge_latency_seconds', Math.max(0, now - issuedAt) / 1000);
     purged(applied);
@@ -298,7 +298,7 @@ class NoticesActor implements Behavior<Message> {
       return;
     }
     metrics.count('errors_total', { code });
-    // `status` names the issuer. A line for each of its purges would flood the log.
+    // Only count purges over the limit, because a line for each would flood the log. `status` names their issuer.
     if (code === 'PURGE_LIMITED') this.#purgeBudget.reject();
     else log.warn('a notice was not accepted', { peer: from, code });
   }
@@ -310,7 +310,7 @@ class NoticesActor implements Behavior<Message> {
         deadlineMs: CALL_DEADLINE_MS,
       });
       if (reply.type === 'push') return { type: 'answered', token, reply };
-      // After the reply, because the peer may just have moved notices into a batch.
+      // Exchange batches after the reply, or notices that the peer has just moved into a batch would be missed.
       const batches = await this.#batches.exchange(peer);
       if (reply.type === 'compare') return { type: 'answered', token, reply, batches };
       const notices = wasUpToDate?.(peer) ? reply.notices : this.#withoutForgotten(peer, reply.notices);
@@ -339,7 +339,7 @@ class NoticesActor implements Behavior<Message> {
           notice.seq > archive.lastSeqOf(notice.issuer)
         );
       } catch {
-        // The state machine reports it.
+        // Keep an unreadable notice, so that the state machine reports it.
         return true;
       }
     });

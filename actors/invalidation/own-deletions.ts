@@ -72,7 +72,7 @@ export class OwnDeletions {
     const index = this.#index;
     await index.listed;
     const writes = [...this.#pending];
-    // The request may still be reading them.
+    // Drop the old responses before the sync, because the write's request may still be loading them to drop them.
     const unchecked = writes.filter(([, { before }]) => before !== NEVER);
     await forEachOf(unchecked, DROPS_AT_ONCE, async ([key16, write]) => {
       for (const replica of [...(await index.loadWritten(key16, true))]) {
@@ -85,7 +85,7 @@ export class OwnDeletions {
     await index.sync();
     for (const [key16, write] of writes) {
       if (this.#pending.get(key16) !== write) continue;
-      // A disk may have left before it had the deletion.
+      // Record the write for absent disks again, because a disk may have left before the deletion reached it.
       this.#missed?.add(key16);
       this.#pending.delete(key16);
       this.#saved.deleted(key16);

@@ -165,7 +165,8 @@ export class PurgeArchive {
       }
     }
     purges.forget([], applied);
-    // An empty disk gets its first mark. One that is ahead of the database will now get responses that are not.
+    // Give an empty disk its first mark. Set back a mark that is ahead of the database, because new responses on that
+    // disk are not checked against the batches that the database lacks.
     if (marks.some((mark) => (mark ? seriesBehind(applied, mark).length > 0 : applied.size > 0)))
       await this.#mark(applied).catch(() => undefined);
   }

@@ -67,12 +67,13 @@ export class PurgeLurker {
       deleted += count;
       await this.#rest();
     }
-    // A replica in memory remembers its validity. One that has not been checked against a forgotten purge is gone.
+    // Check each replica in memory while the purges are still known; it caches the result. Once they are forgotten, an
+    // unchecked replica counts as `gone`.
     for (const [at, held] of [...index.catalogue.inventory].entries()) {
       index.validity(held);
       if (at % STEP_REPLICAS === 0) await this.#rest();
     }
-    // The scan of a store that is closing ends early.
+    // `#rest` throws at shutdown. The scan may then have ended early, so the purges must not be forgotten.
     await this.#rest();
     await archive.forget(generations);
     const seconds = Math.round((clock.monotonic() - startedAt) / 1_000);

@@ -134,7 +134,7 @@ export class PurgeQueue {
     const earlier = this.#waiting.get(target.scope);
     const purge = { target, soft: soft && earlier?.purge.soft !== false };
     const issued = earlier && !earlier.isIssuing ? earlier.issued : Promise.withResolvers<Acknowledged>();
-    // The issue in progress may fail. This purge then stands in for it.
+    // Resolve the earlier purge with this one too, in case the attempt to issue it fails.
     if (earlier?.isIssuing) void issued.promise.then(earlier.issued.resolve);
     this.#waiting.set(target.scope, { purge, issued, isIssuing: false });
     this.#deps.purges.applyUnnumbered(purge);

@@ -70,7 +70,7 @@ class WritePurger implements Behavior<Message> {
       case 'wake':
         break;
       case 'purge': {
-        // Writes that already wait get the last tokens.
+        // Leave the last tokens to the writes that already wait, or new writes could starve them.
         const tokens = this.#deps.writes.isTickDue ? URL_RATE.perSecond : 1;
         const saved = message.due.map((write) => this.#try(write, tokens) ?? this.#deps.queue.keep([write]));
         this.#context.pipe(Promise.all(saved), (areOnDisk) => message.reply.ok(areOnDisk.every(Boolean)));
@@ -111,7 +111,7 @@ class WritePurger implements Behavior<Message> {
     }
     for (const site of sites) void this.#issue(wholeSite(site));
     yield* wait(Promise.all(writes.issuing.values()));
-    // An attempt in progress lacks the last writes.
+    // Settle twice, because the first call may join an attempt in progress, which lacks the last writes.
     const settled = writes.deletions.settle().then(() => writes.deletions.settle());
     yield* wait(atMost(this.#context.clock, CLOSE_MS, settled));
     yield* wait(this.#keepWaiting());
@@ -140,7 +140,7 @@ class WritePurger implements Behavior<Message> {
     const [bucket, pauseMs] = kind === 'url' ? [this.#urls, URL_PAUSE_MS] : [this.#prefixes, PREFIX_PAUSE_MS];
     if (bucket.available(now) < tokens) return undefined;
     if (writes.issuing.has(scope) || writes.issuing.has(write.hashes.all.scope)) return undefined;
-    // During a pause, the old slices would be served after the new head.
+    // Never pause the purge of a sliced file, or its old slices would be served after the new head.
     const isPaused = !write.isSliced && now < (this.#pausedUntil.get(scope) ?? now);
     const purge = !isPaused && purges.fitting(write);
     if (!purge) return undefined;

@@ -74,7 +74,8 @@ export class WriteReports {
       compare: (peer) => this.#sendTo(peer),
     });
     deps.streams.handle(WRITES_PROTOCOL, (from, writes) => context.serve(() => this.#received(from, writes)));
-    // A child that has joined the fetch after the write takes its own copy for a newer one.
+    // Purge the URL if a reported write kept its response from being stored here. A child PoP that joined the fetch
+    // after the write would otherwise take its copy for newer than the write.
     deps.index.onRefusal = ({ site, key16, requestedAt }) => {
       if (deps.purges.writes.isReportedAfter(key16, requestedAt))
         void this.#purge({ site, key16, soft: true });
@@ -86,7 +87,7 @@ export class WriteReports {
     const { peers, streams, writes, members } = this.#deps;
     writes.reportUnpurgedSites();
     if (writes.unreported.size === 0) return;
-    // Nothing is kept for a release that takes no reports.
+    // Do not keep writes for peers whose release takes no reports, because they would never confirm them.
     const older = peers.connected().filter((peer) => !streams.speaks(peer, WRITES_PROTOCOL));
     const lost = writes.unreported.flush(members().filter((pop) => !older.includes(pop)));
     if (lost > 0) this.#limit.reject(lost);
@@ -131,10 +132,10 @@ export class WriteReports {
     const budget = this.#budgets.get(from) ?? new TokenBucket(STORED_RATE, clock.monotonic());
     this.#budgets.set(from, budget);
     if (!budget.take(clock.monotonic(), stored.length)) return false;
-    // A disk may still have a response that seems not to be stored.
+    // Record a deletion even for URLs that seem not to be stored, because a disk may still have their responses.
     for (const { key16 } of writes) this.#deps.writes.deletions.add(key16);
     await forEachOf(stored, READS_MAX, (write) => this.#end(write, timeOf(write)));
-    // The peer forgets what this PoP confirms.
+    // Save before confirming, because the peer forgets the writes that this PoP confirms.
     await Promise.all([this.#purgeSites(writes), this.#deps.writes.save()]);
     return true;
   }

@@ -111,7 +111,7 @@ class CatalogueActor implements Behavior<ExchangeInput> {
     const context = this.#context;
     return {
       commit: ({ change }) => this.#commit(change),
-      // A timer, so that clients are served between the steps of a long sweep.
+      // Continue the sweep from a timer, so that clients are served between its steps.
       swept: ({ change }) => this.#commit(change).then(() => void context.schedule(0, { type: 'sweep' })),
       publish: ({ delta }) => void publish(context, gossip, CATALOGUE_TOPIC, delta),
       timer: ({ quietMs }) => {

@@ -93,7 +93,7 @@ export class DigestExchange {
         this.#built.set(number, built);
       }
       pages.push(built.page);
-      // The empty pages of a large table take time too.
+      // Charge each page a minimum against the reply's limit, because even empty pages of a large table take time.
       bytes += Math.max(built.page.length, table.capacity / DIGEST_PAGES / 16);
     }
     return { ...state, pages };

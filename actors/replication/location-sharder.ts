@@ -167,7 +167,7 @@ class LocationSharder implements Behavior<Message> {
     const isFromOwner = !isFromPeer && provenance?.sources.some(({ pop }) => pop === owner);
     if (!owner || isFromOwner || (isFromPeer && isHeldBy(key16, owner))) return;
     if (!isShareable(replica)) {
-      // A slice lacks some fields of its file. The requests for it tell whether it is shareable.
+      // Do not mark a slice `unwanted`: it lacks some of its file's fields, so only requests show if it is shareable.
       if (!sliceOf(replica.key)) location.retained.set(key16, 'unwanted');
       return;
     }
@@ -194,7 +194,7 @@ class LocationSharder implements Behavior<Message> {
     const neighbor = this.#neighbors.get(peer);
     if (!neighbor || neighbor.callAt > this.#context.clock.monotonic()) return;
     const hasNews = !neighbor.whereabouts || neighbor.queue.size > 0;
-    // An older release stores what its own clients request, as it always has.
+    // Do not call a peer of an older release. It keeps storing what its own clients request.
     if (hasNews && this.#deps.streams.speaks(peer, LOCATION_PROTOCOL))
       void begin(this.#context, this.#call(peer, neighbor));
   }

@@ -96,7 +96,7 @@ export class ReplicationQueue {
 
   add(requests: readonly ReplicationRequest[]): void {
     for (const request of requests) {
-      // A request sequence carries the URL, which an earlier attempt may have lacked.
+      // Skip the backoff if the last attempt lacked the URL, because a request sequence (`trails`) carries it.
       const isNamedNow = request.kind === 'trails' && this.resultOf(request.key16) === 'name-unknown';
       const isTooEarly = !isNamedNow && this.isBackingOff(request.key16);
       const isFull = this.#waiting.size >= WAITING_MAX;

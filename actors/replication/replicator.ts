@@ -140,7 +140,7 @@ class Replicator implements Behavior<Message> {
     this.#metrics = metrics;
     this.#clock = clock;
     this.#schedule = schedule;
-    // The queue does not survive a restart, so earlier orders would stay open forever.
+    // Cancel earlier orders, which would stay open forever, because the queue does not survive a restart.
     deps.utility.cancelOrders();
     this.#queue = new ReplicationQueue({
       ...deps,
@@ -264,7 +264,8 @@ class Replicator implements Behavior<Message> {
       this.#queue.isBackingOff(part.key16)
     )
       return [];
-    // The parts of a replicated page have their own pace, and must leave the budget to those that clients wait for.
+    // Do not charge the parts of a replicated page, which have their own pace. They would use up the budget of the
+    // parts that clients wait for.
     if (part.page || this.#partBudgets.take(part, this.#clock.monotonic()))
       return utility.part(part, demand.now());
     this.#metrics.count('prefetches_limited_total');

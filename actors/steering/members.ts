@@ -74,7 +74,8 @@ export class RoutedMembers {
   /** Returns whether the health of any PoP has changed. */
   checkConnections(): boolean {
     const { peers } = this.#deps;
-    // A PoP that hangs stays connected for a while, but is silent. A saturated one gets that while to respond.
+    // Treat a silent PoP as disconnected, because one that hangs stays connected for a while. Spare a saturated one,
+    // which may only be slow.
     const responding = new Set(
       peers.connected().filter((pop) => !peers.isSilent?.(pop) || this.all.get(pop)?.load?.isSaturated),
     );
@@ -118,7 +119,7 @@ export class RoutedMembers {
       .filter(({ isConnected }) => isConnected && check !== 'off')
       .map(({ id, addresses }) => {
         const { probed = [], origins = [] } = (id === self.pop ? prober : reports.get(id)) ?? {};
-        // Peers may not run the check that the operator has chosen here.
+        // Use the probes of peers only in `auto` mode, because they may not run the check that the operator chose here.
         return {
           id,
           addresses,

@@ -176,19 +176,20 @@ export class Prober {
       this.#ports.set(key, subject);
       if (subject.isRunning || (which === 'new' && subject.hasResult)) continue;
       const passed = this.#probes.port(probe).then((outcome) => {
-        // A PoP without IPv6 has no route to any such address. One that serves that family lacks it only to a wrong one.
+        // Ignore a missing route unless this PoP has an address of the same family. Without IPv6, it has no route to
+        // any IPv6 address; with IPv6, a missing route means a wrong address.
         const servesFamily = own.some((address) => address.includes(':') === probe.address.includes(':'));
         if (outcome === 'unknown' || (outcome === 'unroutable' && !servesFamily)) return undefined;
         this.#context.metrics.count('dns_checks_total', {
           outcome: outcome === 'answered' ? outcome : 'failed',
         });
         if (outcome === 'answered') {
-          // The failures before the first answer must not count from now on.
+          // Reset the health at the port's first answer, or the failures from before it would count from now on.
           if (!this.#mustAnswer(about)) subject.state &&= new Hysteresis();
           this.#answered.set(key, true);
           return true;
         }
-        // Overload changes shares, never health.
+        // Ignore the timeout of a saturated PoP: overload changes its share of the traffic, never its health.
         const isOverload = outcome === 'timeout' && target.isConnected && target.report?.isSaturated;
         return isOverload ? undefined : false;
       });
@@ -250,17 +251,17 @@ export class Prober {
     const isCutOff = 2 * ring.length <= targets.length;
     const statedPort = ({ ports }: ProbeTarget) =>
       (mode === 'http' || mode === 'https' ? ports?.[mode] : ports?.https || ports?.http) ?? 0;
-    // If no certificate has the port, all PoPs would fail.
+    // Use the operator's check only if some PoP's certificate has a port for it, or all PoPs would fail it.
     const stated = mode !== 'auto' && mode !== 'off' && targets.some(statedPort) ? mode : undefined;
     for (const target of targets) {
-      // A PoP must not direct probes at addresses that the operator has not given it.
+      // Skip listeners at addresses that the operator has not given the PoP, or it could direct probes at any host.
       const listeners =
         target.report?.listeners.filter(([address]) => target.addresses.includes(address)) ?? [];
       if (stated)
         for (const address of target.addresses)
           yield { target, probe: { kind: stated, address, port: statedPort(target) }, isStated: true };
       for (const [address, port, isSecure] of listeners) {
-        // The kernel accepts a connection however busy the PoP is. A PoP that hangs shows by its silence instead.
+        // Probe by TCP only, which succeeds however busy the PoP is. A PoP that hangs is detected by its silence.
         if (!stated && watched.includes(target)) yield* this.#entrances(target, address, port);
         if (isCutOff && !target.isConnected)
           yield {

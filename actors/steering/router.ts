@@ -208,7 +208,8 @@ class Router implements Behavior<Message> {
   #measure(): void {
     this.#scheduleMeasurement();
     const load = this.#deps.measure();
-    // DNS can move only the flows that it knows, but all PoPs receive the list. So it is long only while one is filling up.
+    // Report all flows only while some PoP is more than half full. DNS can move only the flows that it knows, but the
+    // long list goes to every PoP.
     const loads = [load, ...this.#members.current().flatMap((member) => member.load ?? [])];
     const isFilling = loads.some(({ flows, capacity }) => loadOf(totalOf(flows), capacity) > 1 / 2);
     this.#load = isFilling ? load : { ...load, flows: condensedFlows(load.flows, REPORTED_MAX) };
@@ -341,7 +342,7 @@ class Router implements Behavior<Message> {
     const own = [...this.#steering.handovers.values()].filter(({ to }) => to === this.#deps.self.pop);
     for (const [pop, { handover, isDone }] of this.#warmings) {
       if (!isDone || own.some(({ from }) => from === pop)) continue;
-      // A drained PoP fetches further files until its last clients have left.
+      // Keep warming from a drained PoP, because it fetches new files until its last clients have left.
       const requestedAt = this.#members.all.get(pop)?.requestedAt ?? Number.NEGATIVE_INFINITY;
       if (isAvoided(pop) && clock.monotonic() - requestedAt < MEASURE_MS) own.push(handover);
       else this.#warmings.delete(pop);

@@ -148,7 +148,7 @@ class Observer implements Behavior<Message> {
   #scheduleEpoch(): void {
     const { epochMs } = this.#deps;
     const left = epochMs - (this.#context.clock.now() % epochMs);
-    // A timer may fire slightly early, and must not fire again for the same epoch.
+    // Skip an epoch end that is very near, or a timer that fired slightly early would fire again for the same epoch.
     this.#context.schedule(left < epochMs / 10 ? left + epochMs : left, { type: 'epoch' });
   }
 

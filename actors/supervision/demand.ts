@@ -38,7 +38,7 @@ export function superviseDemand(
   system.run(burstReporter, burstReporterOf(actors, parts, world));
   system.run(observer, observerOf(actors, parts, world));
   return system.group('demand', 'rest-for-one', INTENSITY, [
-    // The warmer would wait forever for the results of a replicator that has failed.
+    // Restart the warmer with the replicator, or it would wait forever for the results of the failed one.
     system.group('copies', 'rest-for-one', INTENSITY, [replicator, warmer]),
     forecaster,
     agreement,
@@ -176,7 +176,7 @@ function observerOf(
     demand,
     capacities,
     epochMs: charter.current().epochMs,
-    // The clock gives a number above all earlier ones, even if the disk was lost.
+    // Start numbering the summaries from the clock, so that they follow all earlier ones even if the disk was lost.
     sequence: Math.floor(clock.now() / 1_000),
     rateSums: () => storage.utility.rateSums,
     seen: (batch) => {
@@ -191,7 +191,7 @@ function observerOf(
         summary: storage.utility.families.counted(summary),
       });
       replicator.tell({ type: 'summary', summary });
-      // Handovers and routing reports came with the same release.
+      // Estimate the load of a peer whose release sends no routing reports. Those releases also lack handovers.
       if (peers.connected().includes(summary.pop) && !network.streams.speaks(summary.pop, HANDOVER_PROTOCOL))
         router.tell({ type: 'estimated', pop: summary.pop, load: loadOfSummary(summary, demand.speed) });
     },

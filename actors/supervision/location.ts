@@ -14,7 +14,7 @@ export function locationSharderOf(
   const { replicas, utility } = storage;
   location.divides = (id, pop) => {
     const site = resources.sites.ofId(id);
-    // With `verify`, each file from a sibling would need the origin or a second witness.
+    // Do not divide a site with `verify`: the origin or a second PoP would have to confirm each file from a sibling.
     const isTrusting = site !== undefined && (site.verify ?? 'none') === 'none';
     return isTrusting && audience.allowsSelf(site) && audience.allows(site, pop);
   };

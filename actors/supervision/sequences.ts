@@ -21,7 +21,7 @@ export function sequencePredictorOf(
     audience,
     tracks: (id) => {
       const site = resources.sites.ofId(id);
-      // A replica that must be verified at the origin would cost it a request.
+      // Skip sites with `verify: origin` too, because each prefetched replica would cost the origin a request.
       if (!site || site.prefetch === false || site.verify === 'origin') return false;
       return replication.makesBackgroundRequests && audience.allowsSelf(site);
     },

@@ -14,7 +14,7 @@ export function warmerOf({ replicator }: ActorReferences, parts: PopParts, { dem
     streams: network.streams,
     replicas: storage.replicas,
     utility: storage.utility,
-    // The warmer limits its replications in progress, and waits for each of them.
+    // Use `notify`, because a dropped message would leave the warmer waiting. It limits its replications itself.
     replicateWith: (order, fetch) =>
       new Promise((ended) => replicator.notify({ type: 'warm', order, fetch, ended })),
     sites: () => sites.all,

@@ -82,7 +82,7 @@ export class JoinWarming {
     const { clock, log } = this.#context;
     const { warming } = this.#deps.utility;
     yield* wait(connected);
-    // The peers of a new cluster know no demand, and those of an older release cannot tell it.
+    // Skip warming if no peer reports demand: those of a new cluster know none, and older releases cannot report it.
     const first = yield* this.#ask();
     if (first.every(({ resources }) => resources.length === 0)) return;
     this.#state = 'learning';

@@ -180,7 +180,7 @@ function lossOf(
 ): Loss | undefined {
   const { key, key16, variant, status } = replica;
   const site = warmedSite(replica.site);
-  // The slices of the next version have other keys. They come with their head.
+  // Skip slices: those of the next version have other keys, and are fetched with their head.
   if (!site || sliceOf(key)) return undefined;
   const file = fileOfHead(replica);
   const lifetimeMs = status === 200 || file ? replication.repeatableMs(site, replica) : 0;

@@ -189,7 +189,7 @@ export class SiteWarming {
         });
         if (!replica) return isInDistress ? 'failed' : 'not-storable';
       }
-      // A revalidated replica keeps its source.
+      // Count a revalidated replica as warmed too. It keeps its old `source`, and would look like a client's fetch.
       return replica && (isRevalidated || replica.source === 'plan') ? replica : 'left-to-client';
     };
     this.#requests += 1;
@@ -198,7 +198,7 @@ export class SiteWarming {
     if (variants.length > 0)
       yield* wait(this.#deps.replicateWith(job.order, (pace) => fetch(variants, pace)));
     this.#requests -= 1;
-    // A URL that always fails must not hold up the others.
+    // Retry at the end of the queue, and only a few times, so that a URL that always fails does not hold up the others.
     this.#ended(job, isInDistress && job.attempts < ATTEMPTS_MAX ? 'last' : undefined);
   }
 

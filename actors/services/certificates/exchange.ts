@@ -151,7 +151,8 @@ export class CertificateExchange {
       this.#record(peer, yield* wait(this.#deps.streams.call(peer, CERTIFICATES_PROTOCOL, own, CALL)));
       return true;
     } catch {
-      // A release without this protocol does not order either.
+      // Count the peer as lost, so that this PoP does not wait for it to order. Releases without this protocol never
+      // do.
       this.#reports.set(peer, undefined);
       return false;
     }
@@ -187,7 +188,7 @@ export class CertificateExchange {
         const { code, message } = coded(error);
         if (code.startsWith('PEER_')) return;
         metrics.count('errors_total', { code });
-        // The message of a schema error may quote the key.
+        // Log the message only for `ACME_CERTIFICATE`, because that of a schema error may quote the private key.
         log.warn('certificate of a peer refused', {
           site,
           peer,
@@ -211,7 +212,8 @@ export class CertificateExchange {
     const refuse = (why: string) => new PresageError('ACME_CERTIFICATE', `the certificate ${why}`);
     if (offered.orderedAt > now + CLOCK_TOLERANCE_MS) throw refuse('was ordered in the future');
     if (!offered.names.some((name) => wanted.names.includes(name))) throw refuse('has no name of the site');
-    // Node does not know the root of a private or staging authority, but a peer must not replace a trusted certificate.
+    // Require a trusted chain only from Let's Encrypt, or to replace a trusted certificate of the same authority. Node
+    // does not know the root of a private or staging authority.
     const { directory } = wanted.acme;
     const needsTrust =
       directory === LETS_ENCRYPT ||

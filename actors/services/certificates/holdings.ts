@@ -141,7 +141,7 @@ export class Holdings {
       current: widened(certificate, wanted),
       former: replaced.slice(0, FORMER_MAX),
       failure: undefined,
-      // A peer may bring the very certificate that the order is to replace.
+      // Keep an open order that is newer than this certificate: a peer may bring the very one that it is to replace.
       open: open && open.key !== certificate.key && open.orderedAt > certificate.orderedAt ? open : undefined,
     });
     this.#notify();

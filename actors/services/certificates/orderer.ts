@@ -38,7 +38,7 @@ export class Orderer {
     const { clock, log, metrics } = this.#context;
     const { site, acme, names, subject } = wanted;
     const { current, failure } = holdings.of(site);
-    // An order that the operator demands ahead of time must not delay the next renewal.
+    // Record a failure only if the order is due, or an early one by the operator could delay the next renewal.
     const fail = (fault: Parameters<typeof afterFailure>[2]) => {
       if (isDue && holdings.wanted.get(site)?.subject === subject)
         holdings.setFailure(site, afterFailure(failure, wanted, fault, clock.now()));
@@ -61,12 +61,12 @@ export class Orderer {
         open,
         keep: (placed) => this.#context.serve(() => begin(this.#context, this.#keep(wanted, placed))),
         replaces: isOwn ? current.certificate : undefined,
-        // A zone that is not delegated must not keep HTTP-01 from working.
+        // Prefer HTTP-01 after every other failure, because DNS-01 keeps failing if the zone is not delegated.
         prefersHttp: (failure?.count ?? 0) % 2 === 1,
       });
       const pair = yield* wait(ordered);
       this.#unanswered.delete(site);
-      // The key has not left this PoP, so its audience starts now.
+      // Use the current audience, not that from the start of the order, because the key has not left this PoP yet.
       const latest = holdings.wanted.get(site);
       if (!latest) throw new PresageError('CANCELLED', 'the site no longer needs a certificate on this PoP');
       const issued: SiteCertificate = {
@@ -112,7 +112,8 @@ export class Orderer {
     const { holdings, exchange } = this.#deps;
     const orderedAt = Math.floor(this.#context.clock.now());
     holdings.setOpen(site, placed && { ...placed, names, directory: acme.directory, orderedAt });
-    // Completing it costs no further certificate, so a restart need not wait.
+    // Undo the failure that `order` recorded in advance, so that a restart continues the order without waiting.
+    // Completing it costs no further certificate.
     if (placed) holdings.setFailure(site, this.#unanswered.get(site));
     yield* wait(holdings.save());
     yield* exchange.compare([site]);

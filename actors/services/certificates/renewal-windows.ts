@@ -37,7 +37,7 @@ export class RenewalWindows {
     const { holdings, authority, clock, log } = this.#deps;
     const inUse = [...holdings.wanted.values()].flatMap(({ site, acme }) => {
       const { current } = holdings.of(site);
-      // Only the charter may name a server to connect to, and `directory` may come from a peer.
+      // Skip certificates of an authority that the charter does not name, or a peer could choose the server to contact.
       return current?.directory === acme.directory && current.notAfter > clock.now() ? [current] : [];
     });
     const ids = new Set(inUse.map(({ id }) => id));

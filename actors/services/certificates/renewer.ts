@@ -238,7 +238,7 @@ class CertificateRenewer implements Behavior<Message> {
   *#orderAndTell(wanted: Wanted): Steps<PresageError | undefined> {
     const error = yield* this.#orderer.order(wanted, this.#dueOf(wanted) !== undefined);
     this.#orders.delete(wanted.site);
-    // The peers fetch the certificate, or show the failure.
+    // Tell the peers the result, so that they fetch the certificate or show the failure.
     yield* this.#exchange.compare([wanted.site]);
     this.#wake();
     return error;
@@ -268,7 +268,7 @@ class CertificateRenewer implements Behavior<Message> {
 
     let hasWaited = false;
     for (const site of due) {
-      // While this PoP ordered for one site, a peer may have ordered for the next.
+      // Compare again after an order, because a peer may have ordered for this site meanwhile.
       if (hasWaited && this.#ifTurn(site)) yield* this.#exchange.compare([site]);
       const wanted = this.#ifTurn(site);
       if (!wanted) continue;
@@ -276,7 +276,7 @@ class CertificateRenewer implements Behavior<Message> {
       yield* wait(this.#join(wanted));
     }
     for (const wanted of holdings.wanted.values()) yield* this.#revokeExposed(wanted);
-    // Each certificate that arrives starts a round, which compares all that are still due with all peers.
+    // Pause, or each certificate that arrives would start a round that compares all due sites with all peers.
     if (due.length > 1 && !hasWaited) yield* wait(sleep(clock, due.length * PAUSE_PER_DUE_MS));
     const times = [...holdings.wanted.values()].map((wanted) => this.#nextTime(wanted));
     return Math.min(this.#compared.againAt, ...times) - clock.now();
@@ -347,7 +347,7 @@ class CertificateRenewer implements Behavior<Message> {
     const { current, former } = holdings.of(site);
     if (current?.orderedBy !== peers.self) return;
     for (const old of former) {
-      // Only the charter may name a server to connect to, and `directory` may come from a peer.
+      // Revoke only at the authority that the charter names, or a peer could choose the server to contact.
       if (!isExposed(old, wanted) || old.directory !== acme.directory || old.notAfter <= clock.now())
         continue;
       try {

@@ -122,7 +122,8 @@ export class IndexNames {
 
   /** Takes over what must be remembered of the version before. Returns the ids of the files that have gone. */
   *follow(earlier: IndexNames): Generator<void, number[]> {
-    // An index that is being rebuilt may be nearly empty for a while. Its files are not new when they return.
+    // Keep the missing files of an index that has lost over half its size. It may be in a rebuild, and its files must
+    // not count as new when they return.
     const isRebuilt = this.size < earlier.size / 2 && this.size + earlier.size <= FILES_MAX;
     const gone: number[] = [];
     let count = 0;

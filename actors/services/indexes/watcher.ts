@@ -165,7 +165,7 @@ const UNCHECKED: Checked = { checkedAt: 0, failure: undefined, published: 0 };
  */
 export function createWatcher(deps: WatcherDeps, watching: WatcherPort | undefined): CreateBehavior<Message> {
   if (!watching) return () => passiveWatcher(deps);
-  // These are for the operator, who expects them to count from the start of the PoP.
+  // Keep the results of checks across restarts of the actor: the operator expects counts since the start of the PoP.
   const checked = new Map<ResourceKey, Checked>();
   return async (context) => {
     const stored: Watch[] = [];
@@ -261,7 +261,7 @@ class Watcher implements Behavior<Message> {
         message.reply.ok(this.#list());
         return;
       case 'peer':
-        // It may return without its data.
+        // Send this peer its indexes again, because it may return without its data.
         for (const { told } of this.#entries.values()) told.delete(message.pop);
         this.#retryAt.delete(message.pop);
         this.#unwilling.delete(message.pop);
@@ -377,7 +377,7 @@ class Watcher implements Behavior<Message> {
     }
     entry.site = site;
     entry.owners = this.#ownersOf(entry.watch.key, site);
-    // A PoP that is no longer a owner deletes its versions.
+    // Forget that a former owner was up to date, because it deletes its versions of the index.
     for (const pop of entry.told) if (!entry.owners.includes(pop)) entry.told.delete(pop);
     if (!wasHome && this.#isHome(entry)) entry.notBefore = this.#context.clock.monotonic() + SETTLE_MS;
   }
@@ -487,7 +487,7 @@ class Watcher implements Behavior<Message> {
   #check(entry: Entry, budget: TokenBucket): void {
     const { clock, pipe, schedule } = this.#context;
     const { watch, site, isUrgent } = entry;
-    // A purge or an upload during the check makes the index due again.
+    // Reset `dueAt` before the check, so that a purge or an upload during it makes the index due again.
     Object.assign(entry, {
       dueAt: Number.POSITIVE_INFINITY,
       notBefore: clock.monotonic() + SPACING_MS,
@@ -521,10 +521,10 @@ class Watcher implements Behavior<Message> {
       outcome: failure ? 'failed' : isChanged ? 'changed' : 'unchanged',
     });
     metrics.count('index_new_files_total', { site: site.id }, published);
-    // Queries may contain secrets.
+    // Log the URL without its query, which may contain secrets.
     const index = key.split('?', 1)[0];
     if (published > 0) log.info('an index names new files', { index, files: published });
-    // A pattern of `watch` can also match private files, and files that are not indexes.
+    // Forget a URL that turns out to be no index: a pattern of `watch` can also match private and ordinary files.
     if (
       !this.#entries.has(key) ||
       (isNoIndex(failure, entry.watch) && wasNeverRead && !isNamedInWatch(site, key))
@@ -538,7 +538,7 @@ class Watcher implements Behavior<Message> {
       failure && entry.isDropped
         ? new PresageError(failure.code, `no longer watched: ${failure.message}`, failure.data)
         : failure;
-    // A mirror of PyPI has such an index for each project.
+    // Warn only of the first dropped index of a site, or a mirror of PyPI would log a line for each project.
     const isRepeated =
       entry.isDropped &&
       [...this.#entries.values()].some(
@@ -612,7 +612,7 @@ class Watcher implements Behavior<Message> {
           return this.#review();
         }
         this.#retryAt.set(pop, clock.monotonic() + RETRY_MS);
-        // A peer whose charter is behind refuses some indexes, but takes others.
+        // Continue after a refusal, because a peer whose charter is behind refuses some indexes, but takes others.
         if (codeOf(error) !== 'PEER_REFUSED') return;
       }
       const { owners } = entry;
@@ -638,7 +638,7 @@ class Watcher implements Behavior<Message> {
     const { clock } = this.#context;
     const { key } = watch;
     const site = sites.ofKey(key);
-    // A time in the future would prevail over all later news.
+    // Refuse times in the future, which would prevail over all later updates.
     const latest = Math.floor(clock.now()) + AHEAD_MS;
     const isSound =
       Math.max(watch.usedAt, watch.uploadedAt) <= latest &&

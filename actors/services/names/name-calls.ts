@@ -47,7 +47,7 @@ export class NameCalls {
       const names = new Map(reply);
       this.#calls += 1;
       this.#failedIn.set(pop, names.size > 0 ? -1 : this.#calls);
-      // The others should not wait for a peer that fails.
+      // After a failed call, end the queued questions too, so that they do not wait for a failing peer.
       if (!reply) batch.push(...line.waiting.splice(0));
       for (const { key16, resolve } of batch) resolve(names.get(key16));
     }

@@ -26,7 +26,7 @@ export async function findName(
 ): Promise<Name | undefined> {
   const known = deps.nameOf(key16);
   if (known) return known;
-  // The names in an old log are known only to the PoP that has read it.
+  // Ask other peers after the holders, because a name from an old access log is known only to the PoP that read it.
   const pops = new Set([...deps.holders(key16), ...calls.byPromise(deps.peers.connected())]);
   for (const pop of [...pops].slice(0, ASKED_MAX)) {
     const key = await calls.ask(pop, key16);

@@ -193,7 +193,7 @@ export class PreloadChecker {
     const { clock } = context;
     const pages = pageCount(this.#preload);
     const obtain = (page: number) => wait(this.#list.obtain(page, () => others.sources(this.#preload)));
-    // The whole list comes first, so that the preload soon survives the loss of its issuer.
+    // Get the whole list before any file, so that the preload soon survives the loss of its issuer.
     for (; this.#listed < pages; this.#listed += 1) if (!(yield* obtain(this.#listed))) return RETRY_MS;
     let dueAt = clock.now() + CHECK_MS;
     for (const page of turnsOf(pages)) {
@@ -225,7 +225,7 @@ export class PreloadChecker {
     const key = pageKey(this.#preload, page);
     const previous = this.#checks.get(page);
     const check = new PageCheck();
-    // A routine check leaves the last result in force until it has its own.
+    // Show a check in progress only if it is the page's first. Otherwise, the last result stays until this one ends.
     if (!previous) this.#checks.set(page, check);
     const purges: PurgeTarget[] = [];
     this.#purges = purges;

@@ -71,7 +71,7 @@ export class PreloadExchange implements PreloadPeers {
   isInformed(site: Site): boolean {
     if (!this.#sync.hasTriedAll) return false;
     if (this.#deps.isReconciled()) return true;
-    // Until purges are reconciled, such a site serves nothing from the store.
+    // Keep waiting with `cutOff: revalidate`: until purges are reconciled, that site serves nothing from the store.
     return site.cutOff !== 'revalidate' && this.#context.clock.monotonic() - this.#startedAt > CONNECT_MS;
   }
 

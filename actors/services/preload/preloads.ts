@@ -201,7 +201,8 @@ class Preloads implements Behavior<Message> {
   /** Answers a peer that has left a file to this PoP. */
   async file(from: PopId, place: Place): Promise<FileReply> {
     const entry = this.#entryFor(from, place);
-    // The revision is on its way here. An earlier one would reply with failures that the operator has just mended.
+    // Let the peer wait until its revision has arrived here. An earlier revision would reply with failures that the
+    // operator has just mended.
     if ((entry?.preload.revision ?? 0) < place.revision && this.#deps.audience.allows(place.site, from))
       return { kind: 'pending' };
     return (await entry?.checker?.serve(place.index)) ?? { kind: 'declined' };
@@ -335,7 +336,7 @@ class Preloads implements Behavior<Message> {
       for (const [name, { preload, checker, overdueAt }] of this.#entries) {
         const leftMs = Math.ceil(overdueAt - this.#context.clock.monotonic());
         if (checker && leftMs > 0) dueAt = Math.min(dueAt, now + leftMs);
-        // A wrong clock has dated its end. A revision ends it for good, and on all PoPs.
+        // Overdue by the monotonic clock, so `until` came from a wrong clock. Revise it to end it for good on all PoPs.
         if (leftMs <= 0 && !preload.isCancelled && isInFuture(preload.until, now))
           await this.#revise([{ ...preload, until: now, issuer: this.#deps.self.pop }]);
         else if (checker && !isActive(preload, now)) await this.#apply(preload);

@@ -304,7 +304,7 @@ export class ReplicaStore implements ReplicaIndex {
   retain(file: ResourceKey): () => void {
     const release = this.catalogue.retained.retain(file);
     return async () => {
-      // Loading deletes a purged slice that is not in memory.
+      // Drop the purged slices that no download needs any more. For those not in memory, `load` itself does that.
       for (const key16 of release())
         for (const held of await this.load(key16, true))
           if (this.catalogue.validity.isPurged(held) && !this.isRetained(held))
@@ -354,9 +354,9 @@ export class ReplicaStore implements ReplicaIndex {
       this.validity(replica) === 'valid';
     const wasLoaded = this.get(replica.key16).some(({ variant }) => variant === replica.variant);
     const change = this.catalogue.refresh(ticket, replica, headers, requestedAt, receivedAt, this.#moment());
-    // An entry contains its body, which would be written again with every request.
+    // Skip the disk for a routine update, or the entry would be written again with its body for every request.
     const skipsDisk = isRecorded && change?.writes.length === 1;
-    // Peers may have been told a guess about a replica that was only on disk.
+    // Still announce a replica that was only on disk, because its last announcement may have been a guess.
     if (skipsDisk && wasLoaded) return change.replica;
     return this.#finish(skipsDisk ? { ...change, writes: [] } : change).catch(() => change?.replica);
   }
@@ -381,7 +381,7 @@ export class ReplicaStore implements ReplicaIndex {
 
   touch(replica: Replica): void {
     const change = this.catalogue.touch(replica);
-    // Peers learn of the version even if it cannot be written.
+    // Ignore a failed write: `commit` announces the version to the peers anyway.
     if (change) this.commit(change).catch(() => undefined);
     if (replica instanceof HeldReplica) this.#entries.use(replica.id);
   }
@@ -521,7 +521,7 @@ export class ReplicaStore implements ReplicaIndex {
       if (change) await this.commit(change);
       return change?.replica;
     } finally {
-      // The blob of a refused response would otherwise stay on disk until the next start.
+      // Release the blob, or that of a refused response would stay on disk until the next start.
       if (fetched && !fetched.body) this.release(fetched.content);
     }
   }

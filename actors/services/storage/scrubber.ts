@@ -124,7 +124,7 @@ export class Scrubber {
       if (finding) report[finding] += 1;
       const replica = readsBlobs && !finding ? replicaOf(entry, this.#deps.blobs) : undefined;
       if (this.#isStopped || signal?.aborted) return;
-      // A batch of records stands for gigabytes of blobs.
+      // Pace after each blob, not only after the batch, whose records may refer to gigabytes of blobs.
       if (replica && !replica.body) {
         if (!(await this.#isReadable(replica))) report.damaged += 1;
         await pace(replica.size);
@@ -157,7 +157,7 @@ export class Scrubber {
       for await (const _ of this.#deps.blobs.read(content)) if (this.#isStopped) return true;
       return true;
     } catch (error) {
-      // A disk that hangs has damaged nothing.
+      // Abort if the disk hangs, or intact blobs would count as damaged and be fetched again.
       if (coded(error).data.hangs) throw error;
       this.#deps.refetch(key16);
       return false;

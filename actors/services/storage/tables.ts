@@ -71,7 +71,7 @@ const REPLICA = v.strictTuple([
   uint(),
   uint(),
   v.nullable(PROVENANCE),
-  // A release that does not know one of these fields drops the records that have it.
+  // These fields are written only when needed, because a release that does not know one drops the records that have it.
   v.nullish(text(CONFIG_HASH_LENGTH, CONFIG_HASH_LENGTH)),
   v.optional(packedHeaders),
 ]);
@@ -129,7 +129,7 @@ export const REPLICA_RECORD = {
   /** Like `decode`, for a record whose checksum was right. It saves a hit from disk the schema. */
   decodeIntact: (data: Uint8Array): Replica => {
     const fields = decodeOwn(data) as unknown[];
-    // A later release may have written the record.
+    // Use the schema for an unknown version or extra fields, because a later release may have written the record.
     if (fields[0] !== 1 || fields.length > REPLICA.items.length) return REPLICA_RECORD.decode(data);
     fields[AT.key16] = key16FromBytes(fields[AT.key16] as Uint8Array);
     fields[AT.content] = blobHashFromBytes(fields[AT.content] as Uint8Array);
