@@ -50,7 +50,7 @@ export class EvictionUtility {
     const resource = this.#numbers.withTag(tag);
     if (resource !== undefined)
       return this.#inLocation(resource, this.#utility.utility(resource, now / 1000), now);
-    // The other PoPs of a location rely on the owner.
+    // Do not count the other PoPs of this location as holders, because they rely on the owner to keep the file.
     const siblings = this.#tracked.policy.location?.siblingsFor(undefined) ?? [];
     const holders = this.#tracked.peers.likelyHolders?.(tag).filter((pop) => !siblings.includes(pop)) ?? [];
     const peer = this.#tracked.fetchTimes.nearest(holders);
@@ -93,7 +93,7 @@ export class EvictionUtility {
     if (!this.#tracked.hasOtherOwner(resource)) this.#probation.add(key16, size, now);
     const isAwaited = now > (this.#passedOn.get(key16) ?? Number.NEGATIVE_INFINITY) + UNREAD_MS;
     if (source === 'client' && isAwaited) this.#uncounted.add(key16);
-    // A client may have read the slice while it arrived.
+    // Do not count a slice as unread if it was just requested, because a client may have read it while it arrived.
     const isUnread = isAwaited && 1000 * this.#utility.counts.silence(resource, now / 1000) > UNREAD_MS;
     if (this.#tracked.policy.location?.siblings.length && isUnread && sliceOf(key))
       this.#unread.set(key16, now);
@@ -119,7 +119,8 @@ export class EvictionUtility {
   evicted(entry: EntrySummary, now: number): void {
     const resource = this.#numbers.withTag(entry.tag);
     if (resource === undefined) {
-      // In a large store, these are nearly all evictions. They show how long a replica would stay.
+      // Record evictions of untracked entries too. In a large store, they are nearly all evictions, and show how long a
+      // replica would stay.
       const utility = this.ofEntry(entry, now);
       this.lastEvicted = Math.max(0, utility);
       if (utility !== SPARE) this.#utility.retention.evicted(entry.idleMs / 1000, utility, now / 1000);

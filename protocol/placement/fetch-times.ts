@@ -89,7 +89,8 @@ export class FetchTimes {
   #record(source: PopId | SiteId, field: keyof SourceTimes, newest: number): void {
     const times = this.of(source);
     const before = times[field] ?? newest;
-    // A handshake, or a pause of this PoP, must not make a distant PoP look better than the origin for long.
+    // Follow shorter times faster, or a handshake or a pause of this PoP would make a distant PoP look better than the
+    // origin for long.
     const step = newest < before ? FASTER_STEP : STEP;
     this.#sources.set(source, { ...times, [field]: before + step * (newest - before) });
   }

@@ -21,7 +21,7 @@ class Backoff {
   #lastMs = 0;
 
   failed(now: number): void {
-    // Concurrent requests fail together, and count once.
+    // Double the pause only after the last one has ended, so that concurrent requests that fail together count once.
     if (now >= this.until) this.#lastMs = Math.min(PAUSE_MAX_MS, Math.max(PAUSE_MIN_MS, 2 * this.#lastMs));
     this.extend(now + this.#lastMs);
   }

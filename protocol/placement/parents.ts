@@ -38,7 +38,7 @@ export const equalWithinMs = (originMs: number): number => Math.max(NEAR_MS, EQU
 
 /** Describes the way to the origin through a peer that is `nearerMs` closer to it. Their connection is warm. */
 export function throughParent(peer: FetchSource, origin: FetchSource, nearerMs: number): FetchSource {
-  // A larger difference only shows that the two PoPs have measured different URLs.
+  // Save at most the round trip to the peer. A larger difference only shows that the PoPs measured different URLs.
   const savedMs = Math.min(nearerMs, peer.roundTripMs);
   return {
     ...origin,

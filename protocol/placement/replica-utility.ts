@@ -233,7 +233,7 @@ export class ReplicaUtility {
       // A private response must not become a co-requested file, because other clients cannot use it.
       if (shareable) known.clients.add(clientPrefix);
     }
-    // A replica would come too late for a request in this batch, which would still count as its use.
+    // Order no file that this batch requests. Its replica would come too late, but the request would count as its use.
     const isAhead = ({ resource }: ReplicationOrder) =>
       !resources.has(this.#numbers.keyOf(resource) as Key16);
     return [...resources].flatMap(([key16, { site, size, count, clients, askedOrigin }]) => {
@@ -294,7 +294,8 @@ export class ReplicaUtility {
       // Update the weights only once per epoch, because medians over many PoPs are expensive. `request` has already
       // counted this PoP's visits.
       this.#utility.weights.replace(weightsOf([...this.#sums.values()]));
-      // A PoP without clients still stores responses for the clients of its peers.
+      // End the protection of new responses here too: a PoP without clients counts no requests, but still stores
+      // responses for the clients of its peers.
       this.eviction.counted();
       return;
     }
@@ -347,7 +348,7 @@ export class ReplicaUtility {
     };
     return this.families.estimate(scope, now, rateOf).flatMap((borrowed) => {
       const { file, isNegligible } = borrowed;
-      // Thousands of unwanted files would displace the counts of those that clients request.
+      // Do not start tracking a negligible file, or thousands of them would displace the counts of requested files.
       const resource = isNegligible
         ? this.#numbers.find(file.key16)
         : this.#tracked.use(file.key16, file.size, file.site);
@@ -376,7 +377,7 @@ export class ReplicaUtility {
   /** The unused replicas for which requests are announced, or forecast within the horizon, with their number. */
   get awaited(): ReadonlyMap<Key16, number> {
     const { forecasts = [], horizonMs = 0 } = this.#forecast ?? {};
-    // The PoP that took an announcement has fetched its playlist without an order.
+    // Include announced files without an order: the PoP that took the announcement fetched its playlist without one.
     const isUnrequested = (key16: Key16) => !this.#utility.counts.has(this.#numbers.find(key16) ?? -1);
     const expected = [
       ...forecasts
@@ -579,7 +580,7 @@ export class ReplicaUtility {
   #isLeftToWarming({ resource, kind }: ReplicationOrder, now: number): boolean {
     const key16 = this.#numbers.keyOf(resource);
     if (key16 !== undefined && this.warming.queued.has(key16)) return true;
-    // Warming knows only recent requests, and some sites purge all day.
+    // Let a forecast order even after a purge: warming knows only recent requests, and some sites purge all day.
     if (kind === 'forecast') return false;
     return (
       this.warming.isJustPurged(this.#tracked.sites[resource], 1000 * now) &&
@@ -591,7 +592,7 @@ export class ReplicaUtility {
     return orders.flatMap((order) => {
       const { resource, kind, chance } = order;
       const key16 = this.#numbers.keyOf(resource);
-      // Two PoPs may have announced the same resource.
+      // Order a resource only once, even if two PoPs have announced it.
       if (key16 === undefined || this.#tracked.ordered.has(key16)) return [];
       this.#tracked.ordered.add(key16);
       this.#utility.copied(order, now);

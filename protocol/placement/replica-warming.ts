@@ -80,7 +80,7 @@ export class ReplicaWarming {
       const [inCluster = 0, here = 0] = [all.at(-1), own.at(-1)];
       const requests = Math.max(inCluster, here);
       if (requests === 0 || (site !== undefined && !isAllowed(site))) return [];
-      // The counts of the cluster lack the requests of the current epoch.
+      // Use this PoP's counts if they are higher, because those of the cluster lack the requests of the current epoch.
       return { resource, requests, counts: here > inCluster ? utility.counts : cluster.counts };
     });
     const fields = new Float32Array(1 + SPEEDS);
@@ -104,7 +104,8 @@ export class ReplicaWarming {
     const { numbers, sizes, sites, soleClients, utility } = this.#tracked;
     const recent = [...numbers.recent()];
     const requested = recent.filter((resource) => utility.counts.has(resource)).length;
-    // A crawler does not come back for its files. It can overload this PoP before any summary has shown its sweep.
+    // Skip the files that a crawler swept, because it does not come back for them. Detect the sweep here, because it
+    // can overload this PoP before any summary has shown it.
     return [...Map.groupBy(recent, (resource) => soleClients[resource])]
       .flatMap(([client, files]) => (client && isSweep(files.length, requested) ? [] : files))
       .flatMap((resource) => {
@@ -130,7 +131,7 @@ export class ReplicaWarming {
     const { cluster, utility } = this.#tracked;
     utility.weights.replace(Float64Array.from(weights));
     cluster.pops = pops;
-    // If there are more resources than this PoP can track, the last ones stay.
+    // Restore the most requested resources last, so that they stay if this PoP cannot track all.
     for (const { key16, size, silence, counts } of resources.toReversed())
       cluster.counts.restore(
         this.#tracked.use(key16, size),

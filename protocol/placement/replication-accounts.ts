@@ -214,7 +214,7 @@ export class ReplicationAccounts {
     const copy = this.#unused.get(resource);
     if (!copy) return undefined;
     this.#unused.delete(resource);
-    // The replica of a sliced file is larger than the head that clients request.
+    // Never shrink the size here: clients request only the head of a sliced file, whose replica is larger.
     this.#resize(copy, Math.max(size, copy.size));
     copy.account.usedBytes += copy.size;
     this.#count(copy.account.kind, 'uses');
@@ -247,7 +247,7 @@ export class ReplicationAccounts {
     if (!copy) return;
     const { account, size } = copy;
     if (paysLater(account)) this.#adjustTrust(account, size, -STEP);
-    // Proactive replicas that a reporter causes have a limit of their own.
+    // Lower the trust further while more bytes were evicted than used. Accounts of reporters have a limit of their own.
     if (account.reporter === 0 && account.evictedBytes > account.usedBytes)
       this.#adjustTrust(account, size, -OVER_LIMIT_STEP);
   }
@@ -304,7 +304,7 @@ export class ReplicationAccounts {
   }
 
   #adjustTrust(account: OpenAccount, size: number, step: number): void {
-    // Forecasts have a credit that also learns without replicas.
+    // Keep no trust for warming or forecasts. Forecasts use `ForecastCredit`, which also learns without replicas.
     if (isWarming(account.kind) || account.kind === 'forecast') return;
     if (account.kind === 'announcement' && account.reporter === FILM_STARTS) return;
     if (size > 0) this.#meanSize += (size - this.#meanSize) * (this.#meanSize === 0 ? 1 : SIZE_STEP);

@@ -90,7 +90,7 @@ export class Sightings {
   /** Whether further requests are unlikely: the file was part of a sweep, or looks like a live stream segment. */
   isFleeting(resource: number, size: number): boolean {
     if (this.#audiences[resource] === SWEPT) return true;
-    // A video that is stored in slices is a whole film.
+    // Do not take a video in slices for a live segment, because it is a whole film.
     if (isSizeOfPiece(size) || this.#depths[resource]) return false;
     return this.#ages[resource] === 0 && isMediaKind(this.#kinds[resource] ?? 0);
   }

@@ -69,7 +69,7 @@ class Tally {
     this.#at = now;
     if (elapsed <= 0) return;
     for (let span = 0; span < SPANS; span += 1) {
-      // Evidence about an age of weeks takes weeks to gather.
+      // Decay later spans more slowly, because evidence about an age of weeks takes weeks to gather.
       const decay = 2 ** (-elapsed / (HALF_LIFE_S + startOf(span + 1)));
       this.requested[span] = decay * (this.requested[span] ?? 0);
       this.watched[span] =
@@ -108,7 +108,7 @@ export class UseForecast {
     const tallies = classes.map((id) => getOrCreate(this.#classes, id, () => new Tally()));
     const entered = tallies.filter((tally) => !predictions.some((one) => one.entered.includes(tally)));
     if (entered.length === 0) return;
-    // `slice` and `concat` reserve no room to grow.
+    // Use `slice` and `concat` to save memory: their arrays reserve no room to grow.
     const prediction = { resource, tallies, entered: entered.slice(), openedAt: this.#now, span: 0 };
     for (const tally of prediction.entered) tally.add(0, 1, this.#now);
     this.#spans[0]?.add(prediction);

@@ -286,7 +286,7 @@ export class Utility {
     const trust = this.copies.trustIn('companions');
     const isWasteful = this.copies.isMostlyUnused('companions');
     cluster.coRequested.forEach(resource, pop, cluster.maxFaulty, (coRequest, follows, visits) => {
-      // Crawlers leave countless pairs that never recur.
+      // Skip pairs seen fewer than twice while such replicas mostly stay unused: crawlers leave many that never recur.
       if (visits < 2 && isWasteful) return;
       const order = {
         resource: coRequest,
@@ -308,7 +308,8 @@ export class Utility {
       if (isCandidate && !surroundings.isKeptElsewhere?.(resource))
         this.uses.open(resource, this.#classesOf(resource), now);
     }
-    // The first files that a PoP hears of are the most popular, but come before it has any evidence.
+    // On a young PoP, reconsider earlier files too. The first ones reported are the most popular, but come before the
+    // PoP has any evidence for replicating them.
     const earlier = this.retention.isYoung ? this.uses.takeTurn(resources.length) : [];
     return [...resources, ...earlier.filter((resource) => surroundings.nearestPeer(resource))];
   }
@@ -317,7 +318,8 @@ export class Utility {
   demandElsewhere(resource: number, now: number): ReplicationOrder | undefined {
     const { surroundings } = this.#options;
     if (surroundings.isStored(resource) || surroundings.isKeptElsewhere?.(resource)) return undefined;
-    // What a purge has removed comes back from the origin only by `warm`, at the origin's pace, or for a client.
+    // Do not order a purged file from the origin: that is left to `warm`, at the origin's pace, or to a client. Only a
+    // forecast may order it, `PURGED_S` after the purge.
     const isPurged = this.#purges.isPurgedSince(resource, now - this.counts.silence(resource, now));
     const isLongAgo =
       this.forecastCredit.isOpen(resource) && !this.#purges.isPurgedSince(resource, now - PURGED_S);
@@ -391,7 +393,7 @@ export class Utility {
 
   /** Notes that a resource rises at `reporter`. Returns an order if clients here tend to follow those of that PoP. */
   rising(resource: number, reporter: number, now: number): ReplicationOrder | undefined {
-    // Demand that was here before says nothing about who follows whom.
+    // Skip a resource that already has demand here: it cannot show that clients here follow those of `reporter`.
     if (this.#recent(resource, now) >= 1 / 2) return undefined;
     const chance = this.copies.trustIn('burst', reporter) * this.trends.chance(reporter);
     this.trends.add(resource, reporter, now);
@@ -430,7 +432,7 @@ export class Utility {
   ): ReplicationOrder | undefined {
     this.#borrowed[resource] = rate;
     if (!mayOrder) return undefined;
-    // A file that the next busy hours will need is cheaper to replicate now.
+    // In off-peak hours, use the daily rate: a file that the next busy hours will need is cheaper to replicate now.
     const requests = (this.isOffPeak ? dailyRate : rate) * Math.min(FRESH_S, this.retention.stay || FRESH_S);
     // Trust scales the requests and not the chance, so that a strong forecast counts after many unused replicas.
     return this.#named({ resource, kind: 'published', reporter }, (trust) => 1 - Math.exp(-trust * requests));
@@ -454,13 +456,13 @@ export class Utility {
     if (!copy) return;
     const { surroundings } = this.#options;
     const { kind, reporter } = copy.account;
-    // Summaries and forecasts have only rounded sizes.
+    // Prefer the size that was copied, because summaries and forecasts have only rounded sizes.
     const size = copiedBytes || surroundings.sizeOf(resource);
     const protectedUntil =
       kind === 'announcement' || kind === 'forecast'
         ? copy.protectedUntil
         : copy.protectedUntil && protectionOf(kind, now);
-    // The size of announced content is unknown until it arrives, and may exceed what `#refusal` allows.
+    // End the protection if the size exceeds what `#refusal` allows. That of an announced file was unknown until now.
     const unused =
       reporter === 0 && kind !== 'forecast' ? 0 : this.copies.unusedBytes(kind) - copy.size + size;
     const isTooLarge = unused > surroundings.storage * REPLICA_SHARE_MAX;
@@ -606,7 +608,8 @@ export class Utility {
   /** Lets the forecast claim a resource of which the counts know nothing. Returns whether the claim is new. */
   #claim(resource: number, requests: number, now: number): boolean {
     const { cluster, surroundings } = this.#options;
-    // What only other PoPs have been asked for is left to the classes of `Sightings`, which know sweeps and live streams.
+    // Without requests here, use the cluster's counts, so that a file in demand at other PoPs is not claimed. It is
+    // left to the classes of `Sightings`, which recognize sweeps and live streams.
     const counts = this.#requests[resource] === 0 ? cluster.counts : this.counts;
     const silence = counts.silence(resource, now);
     if (silence < Math.min(QUIET_S, this.#horizonS) || requests < CLAIMED_REQUESTS_MIN) return false;
@@ -623,7 +626,8 @@ export class Utility {
     const requests = (this.#forecasts[resource] ?? 0) * this.#horizonS;
     const chance = this.forecastCredit.of(resource) * (1 - Math.exp(-requests));
     const order = { resource, kind: 'forecast', reporter: 0, chance } as const;
-    // A signal promises only the first request for a new file, which is too little utility to last in a busy store.
+    // Protect a new file, whose size is unknown, for the horizon. A signal promises only its first request, which is
+    // too little utility to last in a busy store.
     if (this.#options.surroundings.sizeOf(resource) === 0) return { ...order, until: now + this.#horizonS };
     if (!this.#wouldLast(resource, now)) return counted;
     // If both are refused, `explainReplication` shows the likelier one.
@@ -632,7 +636,7 @@ export class Utility {
 
   #countedOrder(resource: number, now: number): ReplicationOrder {
     const stay = this.retention.stayOfReplica(now);
-    // In a store with room, an unused replica has not failed yet, and has cost only its transfer.
+    // Ignore the trust while the store has room: an unused replica has not failed yet, and has cost only its transfer.
     const trust = this.retention.hasRoom ? 1 : this.copies.trustIn('demand');
     const byRate = 1 - Math.exp(-trust * this.#counted(resource, now) * stay);
     const byClass = this.#chanceByClass(resource, byRate, stay, now);
@@ -643,7 +647,7 @@ export class Utility {
   /** Returns the chance of use that follows from what became of similar files. */
   #chanceByClass(resource: number, byRate: number, stay: number, now: number): number {
     const { sightings, counts } = this.#options.cluster;
-    // A forecast from signals or from an earlier run needs no summary.
+    // Use the rate alone if no summary has named the file, as with a forecast from signals or from an earlier run.
     if (!sightings.has(resource)) return byRate;
     if (!this.#wouldLast(resource, now)) return 0;
     const chance = this.uses.chance(resource, this.retention.hasRoom ? Number.POSITIVE_INFINITY : stay);
@@ -678,16 +682,16 @@ export class Utility {
   /** Checks every replication order: the expected latency saved must outweigh the bytes that may stay unused. */
   #refusal({ resource, kind, reporter, chance }: ReplicationOrder): ReplicationRefusal | undefined {
     const { surroundings } = this.#options;
-    // A soft purge leaves the replica in the store.
+    // Allow a stored file after a purge, because a soft one leaves it stored, and an announced file that is partial.
     const completes = kind === 'purge' || (kind === 'announcement' && surroundings.isPartial?.(resource));
     if (surroundings.isStored(resource) && !completes) return 'stored';
     const size = surroundings.sizeOf(resource);
-    // Peers lose their replicas to the same purge.
+    // After a purge, assume a fetch from the origin, because peers lose their replicas to the same purge.
     const peer = kind === 'purge' ? undefined : surroundings.nearestPeer(resource);
     const peerChanceMin =
       kind === 'demand' && this.retention.hasRoom ? FREE_SPACE_CHANCE_MIN : PEER_CHANCE_MIN;
     if (chance < (peer ? peerChanceMin : ORIGIN_CHANCE_MIN)) return 'unlikely';
-    // Replicas for demand cost no trust until they are evicted, so their bytes need a bound of their own.
+    // In a store without room, bound unused `demand` replicas too, because they cost no trust until they are evicted.
     const isBounded = reporter !== 0 || (kind === 'demand' && !this.retention.hasRoom);
     const unused = isBounded ? this.copies.unusedBytes(kind) : 0;
     if (unused + size > surroundings.storage * REPLICA_SHARE_MAX) return 'too-large';
