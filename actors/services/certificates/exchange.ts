@@ -151,8 +151,8 @@ export class CertificateExchange {
       this.#record(peer, yield* wait(this.#deps.streams.call(peer, CERTIFICATES_PROTOCOL, own, CALL)));
       return true;
     } catch {
-      // Count the peer as lost, so that this PoP does not wait for it to order. Releases without this protocol never
-      // do.
+      // Count the peer as lost, so that this PoP does not wait for its order. Releases without this protocol place
+      // none.
       this.#reports.set(peer, undefined);
       return false;
     }
