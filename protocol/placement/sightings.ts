@@ -10,8 +10,9 @@ import { isMediaKind, KINDS } from '../sites/file-types.ts';
 // the kind of content and the size. A new image that three networks requested is thus in another class than one of 500
 // files that a single crawler fetched. Such a run of one client through many files is a *sweep*.
 //
-// Most viewers leave a video early. So the slices after the start of a file, its *rest*, share no class with anything
+// Most viewers leave a video early. So the slices after the start of audio or video, its *rest*, share no class with anything
 // else, and each depth has its own. The start shares the wider classes of its head, which learn twice as fast that way.
+// A download is read to its end, so all its slices learn together.
 
 /** A client sweeps if it is the only one to request more than this many files. */
 const SWEEP_FILES = 32;
@@ -77,7 +78,7 @@ export class Sightings {
         this.#ages[resource] = classOf(now - (this.#firstAt[resource] ?? 0), AGES_S);
         this.#kinds[resource] = kind < KINDS.length ? kind : 0;
         // Keep a known depth, because older PoPs report none.
-        this.#depths[resource] ||= depth;
+        if (isMediaKind(kind)) this.#depths[resource] ||= depth;
       }
     }
   }

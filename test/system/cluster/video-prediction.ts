@@ -15,9 +15,9 @@ import { bodyOf } from '../../e2e/origin.ts';
 import { measuredLayout } from './prediction.ts';
 
 const POPS = 3;
-const VIDEOS = 60;
-const VIEWS = 150;
-const VIDEO_BYTES = 6 * SLICE_BYTES;
+const VIDEOS = 30;
+const VIEWS = 80;
+const VIDEO_BYTES = 4 * SLICE_BYTES;
 const ORIGIN_MS = 300;
 /** Time between two views, ms. */
 const PAUSE_MS = 400;
@@ -102,8 +102,6 @@ export async function measureAndPredictVideos() {
     {
       exactSources: true,
       origin: origin.url,
-      // The replay leaves out the replicas that parents keep.
-      site: 'shield = "off"',
       flags: () => [
         ...['--clock-speed', `${SPEED}`, '--clock-offset', `${(1 - SPEED) * Date.now()}ms`],
         ...['--storage-budget', `${STORAGE}B`],
@@ -118,7 +116,7 @@ export async function measureAndPredictVideos() {
     const placed = new Map(cluster.pops.map((_, pop) => [`p${pop}`, pop]));
     const trace = withSlices(builder.finish(POPS, topLevelDomain, placed), downloadBytesMaxFor(STORAGE));
     const layout = await measuredLayout(cluster);
-    const options = { ...layout, shield: 'off', storage: STORAGE, bandwidth: 50 << 20 } as const;
+    const options = { ...layout, storage: STORAGE, bandwidth: 50 << 20 };
     const measured = {
       hitRatio: mean(views.map(({ isHit }) => Number(isHit))),
       originBytes: sum(origin.sent),

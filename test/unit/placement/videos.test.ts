@@ -6,6 +6,8 @@ import { type Policy, Replay } from '../../../node/cli/simulation/replay.ts';
 import { slicesOf, withSlices } from '../../../node/cli/simulation/slices.ts';
 import { TraceBuilder, topLevelDomain } from '../../../node/cli/simulation/trace.ts';
 import { DOWNLOAD_BYTES_MAX, SLICE_BYTES as MIB } from '../../../protocol/core/slices.ts';
+import { Sightings } from '../../../protocol/placement/sightings.ts';
+import { KINDS } from '../../../protocol/sites/file-types.ts';
 import { spread } from '../../bench/fleeting-loads.ts';
 import { mean } from '../../bench/statistics.ts';
 import { type Followers, followers, library } from '../../bench/video-loads.ts';
@@ -62,6 +64,24 @@ describe('A video that is watched at another PoP', () => {
     expect(inPlace(load).all).toBeLessThan(0.25);
     expect(inPlace({ ...load, extension: 'zip' }).all).toBeGreaterThan(0.9);
   });
+});
+
+it('lets the slices of a download learn together, however deep they lie', () => {
+  const sightings = new Sightings(4);
+  const [kinds, depths] = [['archive', 'archive', 'video', 'video'] as const, [1, 7, 1, 7]];
+  sightings.add(
+    kinds.map((kind, resource) => ({
+      resource,
+      requests: 1,
+      kind: KINDS.indexOf(kind),
+      depth: depths[resource]!,
+      clients: [1, 0],
+    })),
+    0,
+  );
+  const shared = (a: number, b: number) =>
+    sightings.classesOf(a, 0, MIB).filter((id) => sightings.classesOf(b, 0, MIB).includes(id)).length;
+  expect([shared(0, 1), shared(2, 3)]).toEqual([3, 0]);
 });
 
 it('bounds waiting and replicated bytes in a replay of a long library', () => {
