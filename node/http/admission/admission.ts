@@ -106,7 +106,7 @@ export class Admission {
 
   #answer(head: Arrived, socket: ClientSocket, sender: Client): OwnResponse | undefined {
     if (head.url?.startsWith(HEALTH_PATH)) return answerProbe(head, this.#deps.whyNotReady);
-    // This asks about the server, not about a resource (RFC 9110 §9.3.7). Load balancers use it as a check.
+    // Answer `OPTIONS *` here: it names no resource (RFC 9110 §9.3.7), and load balancers use it as a check.
     if (head.url === '*' && head.method === 'OPTIONS') return OK;
     const { challengeResponse } = this.#deps;
     const proof = challengeResponse && answerChallenge(head, challengeResponse);
@@ -137,7 +137,7 @@ export class Admission {
       signIn,
     };
     requireHttps(admitted);
-    // A preflight has no credentials, and `cors` answers it without the origin.
+    // Skip the access check for a preflight: it has no credentials, and `cors` answers it without the origin.
     if (
       resolved.site.private &&
       !this.#deps.hasAccess &&
@@ -185,7 +185,7 @@ function withRules(admitted: Admitted, limits: AdmissionDeps['limits']): Admitte
   const limiters = limitersOf(effectiveRules, ruled);
   if (limiters) request.limits = limits?.ticketFor(resolved.site.id, limiters, client);
   let bypass = usual ?? (action && 'rule');
-  // The origin would allow, and send, something else than the resource, such as its `?acl`.
+  // Bypass if the key drops a parameter such as `?acl`. The origin would authorize and send another resource.
   if (effectiveRules.settings.authorize && !dropsOnlySignature(resolved)) bypass ??= 'authorize';
   request.shape(effectiveRules.settings, bypass === undefined);
   return { kind, client, request, resolved, bypass, action, signIn };

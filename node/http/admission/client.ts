@@ -79,7 +79,7 @@ export class Clients {
     const address = connection.remoteAddress ?? '';
     const hop = this.#forwarded.get(address);
     const client = hop?.isFront ? hop : this.#identify(address);
-    // A front may open a connection for each request.
+    // Remember a front by its address, because it may open a connection for each request.
     if (client.isFront && !hop) this.#forwarded.set(address, client);
     this.#connected.set(connection, client);
     return client;

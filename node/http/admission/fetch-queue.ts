@@ -55,7 +55,7 @@ export class FetchQueue {
     this.#clock = clock;
     this.#turns = turns;
     this.limit = declareLimit(metrics, 'http.fetches', { max: PATIENCE_MS.flood });
-    // Keep to the least rate while only the reserve of files is left, which a burst would use up.
+    // While open files run short, begin one fetch per `SPARING_MS`. A burst would use up their reserve.
     const hasFile = () => clock.monotonic() - this.#begunAt >= SPARING_MS || !lacksFiles(metrics);
     this.#gate = new Gate(clock, {
       isOpen: (kind) =>

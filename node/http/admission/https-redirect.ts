@@ -10,7 +10,7 @@ export function requireHttps({ request, resolved }: ResolvedRequest): void {
   const { method, target, isFromFront } = request;
   const host = canonicalHost(request.host, 80);
   const name = hostName(host);
-  // Port 80, or a front, suggests that port 443 leads to the TLS listener, whatever its own port is.
+  // Omit the TLS port after port 80 or a front: both suggest that port 443 leads to the TLS listener.
   const needsPort = host !== name && !isFromFront;
   throw new PresageError('HTTP_INSECURE', undefined, { method, name, needsPort, target });
 }
@@ -21,7 +21,7 @@ export function redirectToHttps({ data }: PresageError, tlsPort = 443): OwnRespo
   // After 301, clients would repeat other methods as GET.
   const status = method === 'GET' || method === 'HEAD' ? 301 : 308;
   const location = `https://${name}${needsPort && tlsPort !== 443 ? `:${tlsPort}` : ''}${target}`;
-  // A shared cache that ignores the scheme would create a loop.
+  // Mark the redirect private, or a shared cache that ignores the scheme would create a loop.
   return {
     status,
     fields: [

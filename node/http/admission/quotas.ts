@@ -135,7 +135,7 @@ export class Quotas {
     this.ofRules = new RuleLimits(clock);
     this.#turns = deps.yieldTurn && new Turns(clock, deps.yieldTurn, TURN_BYTES);
     const isExhausted = () => deps.memory?.isExhausted === true;
-    // A burst is admitted before it takes its memory, so each of its fetches must find some again.
+    // Check memory again before each fetch, because a burst is admitted before it allocates any.
     this.fetches = new FetchQueue(
       deps,
       (waiting) => !isExhausted() || this.#total - waiting <= GUARANTEED.networks * GUARANTEED.perNetwork,
@@ -300,7 +300,7 @@ export class Quotas {
       const end = () => {
         cancel();
         signal.removeEventListener('abort', end);
-        // A miss that was never fetched must not delay the neighbors of its client.
+        // Refund a miss that was never fetched, so that it does not delay the other clients of its network.
         if (signal.aborted && name === 'misses') bucket.spend(clock.monotonic(), -tokens);
         resolve();
       };

@@ -51,7 +51,7 @@ export class RuleLimits {
 
   #nameOf(client: Client, by: Scoped['by']): string {
     if (by !== 'client') return by === 'network' ? client.prefixHash : '';
-    // An IPv6 client can use any address of its /64.
+    // Count an IPv6 client by its /64, because it can use any address in it.
     const address = this.#addresses.get(client) ?? senderAddress(client.address).subarray(0, 8).join('.');
     this.#addresses.set(client, address);
     return address;
@@ -82,7 +82,7 @@ export class LimitTicket {
     buckets: RuleBuckets,
     ownerOf: (by: Scoped['by']) => string,
   ) {
-    // Name the cost too, so that a changed limit starts without debts. Those of a lower one could last for days.
+    // Put the cost in the bucket's name, so that a changed limit starts without debt, which could last for days.
     const account = <Name extends LimitName>(
       kind: Name,
       { rule, limit }: Limiter<Name>,

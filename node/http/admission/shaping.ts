@@ -10,7 +10,7 @@ export function withoutReplaced(
 ): string[] {
   return raw.filter((_, at) => {
     const name = raw[at & ~1]!.toLowerCase();
-    // CGI and WSGI would read `X_Tenant` as `X-Tenant`.
+    // Also drop the spelling with underscores, because CGI and WSGI would read `X_Tenant` as `X-Tenant`.
     return !Object.hasOwn(changes, name) && !Object.hasOwn(changes, name.replaceAll('_', '-'));
   });
 }

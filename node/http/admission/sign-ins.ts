@@ -19,7 +19,7 @@ export function signInOf(
   const mark = signInOn(socket);
   if (!mark) return undefined;
   const { settings } = resolved.effectiveRules;
-  // The origin never sees the client's credentials.
+  // No sign-in is needed if a rule replaces Authorization, because the origin never sees the client's.
   if (actsInOwnName(settings) || settings.requestHeaders?.authorization !== undefined) return undefined;
   const network = client.prefixHash;
   const isShared = isFromFront || head.httpVersionMajor > 1 || revealsProxy(head);
