@@ -67,7 +67,7 @@ export class PartialResponses {
     const head = { status: 200, headers: kept.headers };
     if (kept.variant !== variantFor(lines, head)) return undefined;
     if (!isParticular(kept.variant) && !mayServeCommon(lines, head, keyedNames(head))) return undefined;
-    // Only replicas become stale while purges may be missing.
+    // Serve none under `cutOff: revalidate`: unlike replicas, they do not turn stale while purges may be missing.
     if (site.cutOff === 'revalidate') return undefined;
     if (kept.ticket.configHash !== effectiveRules.configHash) return undefined;
     return this.#context.deps.index.purgedSince(kept.ticket, surrogateKeysOf(kept.headers))

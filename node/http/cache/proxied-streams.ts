@@ -38,7 +38,7 @@ export class ProxiedStreams {
   open(kind: StreamKind, signal?: Signal): ProxiedStream {
     const open = this.#kinds[kind];
     signal?.throwIfAborted();
-    // Uploads are writes, which go last. They take turns at the origin, so they cannot use up the files.
+    // Exempt uploads: writes are refused last, and they queue for the origin, so they cannot use up the open files.
     if (kind !== 'uploads' && lacksFiles(this.#metrics))
       throw new PresageError('HTTP_OVERLOADED', 'the limit of open files is reached');
     const stream: ProxiedStream = {

@@ -79,7 +79,7 @@ export const bodyInMemory = (whole: Uint8Array): BodySource => ({
   size: whole.length,
   whole,
   async *read(start = 0, end = whole.length) {
-    // A client that stalls is noticed only between two pieces.
+    // Yield pieces, because a client that stalls is noticed only between two of them.
     for (let at = start; at < end; at += PIECE_BYTES)
       yield whole.subarray(at, Math.min(end, at + PIECE_BYTES));
   },
