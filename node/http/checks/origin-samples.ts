@@ -46,7 +46,7 @@ export async function fetchSample(
     if (body.hash === undefined) response.body.destroy();
     return signal.aborted || isDistress(status) ? undefined : { status, headers, length, body };
   } catch {
-    // The origin client counts failures.
+    // Ignore the failure, which the origin client has counted.
     return undefined;
   } finally {
     cancel?.();

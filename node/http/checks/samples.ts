@@ -57,7 +57,7 @@ export class Recording {
     for await (const piece of body) {
       this.length += piece.length;
       if (this.length <= HASHED_BYTES_MAX) sum.update(piece);
-      // The source may use its buffer again.
+      // Copy the piece, because the source may reuse its buffer.
       if (this.length <= this.#keptBytes) pieces.push(Buffer.from(piece));
       else pieces.length = 0;
       yield piece;

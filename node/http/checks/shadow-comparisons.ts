@@ -44,7 +44,7 @@ export class ShadowComparisons {
   async withShadow(shadowed: Shadowed, received: ReceivedResponse): Promise<boolean> {
     const { request, resolved } = shadowed;
     const reuse = (one: Shadow) => reuseOf(one, request, received.at);
-    // After a 304, the client would get the stored body, even if the origin has another one for it.
+    // Equal validators would bring a 304, and so the stored body, even if the origin has another one for this client.
     const isConfirmed = ({ fingerprint }: Shadow) =>
       fingerprint.status === received.status && validatorsAgree(fingerprint, received.fingerprint) === true;
     const lasts = (one: Shadow) =>
@@ -52,7 +52,7 @@ export class ShadowComparisons {
     const shadow = await this.#shadows.find(resolved, request.lines, lasts);
     if (!shadow) return false;
     const wouldHit = reuse(shadow) !== 'revalidate';
-    // A client that is refused now would have got the response a little earlier.
+    // Also compare a refusal with an expired shadow: a little earlier, the cache would have served this client.
     const isNearMiss =
       isRefusal(received.status) && shadow.stored.lifetimeMs > 0 && shadow.stored.status < 400;
     if (wouldHit && !wasHit(received))
@@ -71,7 +71,7 @@ export class ShadowComparisons {
     const id = replica.key16 + replica.content;
     const open = this.#unexplained.get(id) ?? [];
     if (compared.parts.length === 0) {
-      // After an edit, the stored response would not have come again.
+      // The stored response has come again, so no edit caused the open differences. Blame the request, or chance.
       for (const one of open) {
         const isOwn = traitsBetween(one.traits, traits).some((trait) => one.compared.traits.includes(trait));
         explain(one, one.compared, isOwn ? 'request' : 'random');

@@ -83,7 +83,7 @@ export class ShadowFills {
     const own = detached(clientRequest(this.#context, { ...live, request, resolved }));
     const shared = sharedForm(own, received);
     if (whyNotStored(shared, received.policy)) return unstorable(shadowed, received, this.#shadows);
-    // The response varies by cookies that a preset would remove.
+    // Store nothing if the response varies by cookies that a preset would remove.
     const { names } = received.policy;
     if (names.includes('cookie') && hasPersonalCookies(own.lines, names))
       return count(shadowed, { unstorable: 1 });
@@ -125,7 +125,8 @@ export class ShadowFills {
     const isStored = isUsable && !whyNotStored(shared, fetched.policy);
     if (isStored) await this.#store(shadowed, shared, fetched);
     else if (isAnonymous) {
-      // The live rule would repeat the request with its cookies. But the cause may also be a missing parameter.
+      // Store nothing: the live rule would repeat the request with its cookies.
+      // If the status differs, a removed parameter may be the cause instead, so record the request as not compared.
       if (request.removedParameters.length > 0 && fetched.status !== received.status)
         enterUncompared(shadowed);
       return false;
@@ -184,7 +185,7 @@ function answers(
 ): boolean {
   const { stored } = received.source;
   if (live.resolved.key !== resolved.key) return false;
-  // The live cache has already fetched it for everybody.
+  // A common response from the live cache was already fetched for all clients.
   if (stored && !stored.isParticular && !received.policy.names.includes('cookie')) return true;
   const keepsCookies = request.allCookies === '' || shared.lines('cookie').length > 0;
   return keepsCookies && !request.isReduced && unkeyedNames(request.lines, received).length === 0;
@@ -201,7 +202,7 @@ function unstorable(shadowed: Shadowed, received: ReceivedResponse, shadows: Sha
   if ((isPrivate || isRefusal(status)) && !policy.names.includes('cookie'))
     for (const { coverage } of records) coverage.withheld(target, shadows.presence(resolved));
   if (!resolved.effectiveRules.settings.stripCookies) return;
-  // Without its cookies, the client of a private photo may get a blurred one. Only a client without any can rule that out.
+  // Excuse the URL only for a client without cookies. Another, once stripped, might get a blurred private photo.
   if (request.allCookies === '') for (const { coverage } of records) coverage.excuse(target);
   else if (status < 400 && !received.isShareable) enterUncompared(shadowed);
 }

@@ -153,7 +153,7 @@ export class ShadowMode {
 function acted(shadowed: Shadowed, action: Action, { status, source }: Reply): void {
   if (action.kind === 'bypass') {
     if (source.kind === 'hit' || source.kind === 'stale') count(shadowed, { lostHits: 1 });
-    // A request that is passed on proves nothing about the other rules of a preset, or about a lifetime.
+    // List no bypass for credentials or by a preset: it proves nothing about a lifetime or the preset's other rules.
     const { preset } = shadowed.live.resolved.site.trial ?? {};
     if (action.isForCredentials || preset?.rules.includes(action.rule.written)) return;
   }

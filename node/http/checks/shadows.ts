@@ -112,7 +112,7 @@ export class Shadows {
       ...policy.omit,
       ...LEFT_OUT,
     ]);
-    // If two PoPs fill at once with different responses, the catalogue must see two versions, even with equal ETags.
+    // Use the fingerprint as ETag, so that the catalogue sees two versions if two PoPs store different responses.
     const headers: Fields = [
       ...fields,
       ['etag', `"${hash('sha256', JSON.stringify(fingerprint), 'base64url')}"`],

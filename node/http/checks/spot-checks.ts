@@ -180,15 +180,15 @@ export class SpotChecks implements Chooser {
       isAwaited: true,
       onHead: carriesSession(sent, check.stored.names) ? onHead : undefined,
     });
-    // A replacement may fail. The difference is counted by then.
+    // Ignore a failure to replace the stored response. The difference is counted by then.
     void Promise.resolve(actual && this.#compare(check, actual))
       .catch(() => undefined)
       .then(() => {
         this.#active -= 1;
       });
-    // An open page needs the script that a deploy has removed.
+    // Serve a kept file although the origin has removed it, because an open page may still need that script.
     if (!actual?.body.bytes || outlives(check.resolved, check.stored, actual)) return stored;
-    // The origin may be unable to read what a rule keeps from it, such as long cookies.
+    // Serve the hit after an inconclusive error. The origin may fail on what a rule removes, such as long cookies.
     if (isInconclusive(check, actual) && !isRefusal(actual.status)) return stored;
     exchange.request.restore();
     return {
@@ -196,7 +196,7 @@ export class SpotChecks implements Chooser {
       fields: withRuledVary(actual, exchange.resolved.effectiveRules.settings.key),
       body: { ...bodyInMemory(actual.body.bytes), size: undefined, isPassed: true },
       source: { kind: 'pass', why: 'bypass', originStatus: actual.status, detail: 'spot-check' },
-      // A cache behind this PoP relies on the rules that keep a client's cookies from the origin.
+      // Mark a response that may be personal. A downstream cache assumes that the rules removed the cookies.
       isPrivate:
         exchange.request.isIdentified && !(hit.body.whole && actual.body.bytes.equals(hit.body.whole)),
     };
@@ -222,7 +222,7 @@ export class SpotChecks implements Chooser {
 
   #mayAsk({ resolved: { site, effectiveRules, key, key16 }, client }: Admitted, now: number): boolean {
     const { origin } = this.#context.deps;
-    // A registry counts each request for a manifest against its limit.
+    // Check nothing at a registry, which counts each request for a manifest against its limit.
     const isRationed =
       effectiveRules.settings.originAuth?.kind === 'registry' || this.#fills.pauses.has(key16);
     const isPaused = this.#context.background.of({ site, effectiveRules }).pausedMs > 0;
@@ -237,7 +237,7 @@ export class SpotChecks implements Chooser {
   /** Counts and lists a difference before it seeks the cause, so that a failed control cannot hide it. */
   async #compare(check: Check, response: Recorded): Promise<void> {
     const { resolved, stored, network, traits, refill, record } = check;
-    // The body may have been evicted. Its head can still differ.
+    // Compare without the body if it was evicted, because the head can still differ.
     const body = await Recording.of(this.#context.read(stored.replica)).catch(() => undefined);
     const held = await this.#sample(
       check,
@@ -270,7 +270,7 @@ export class SpotChecks implements Chooser {
       return { cause: 'request', traits: [] };
     if (isInconclusive(check, control.fingerprint)) return undefined;
     if (new Noise(control).beyond(actual, echoesOf(check)).length === 0) return { cause: 'time' };
-    // Any client can make an origin refuse its cookies, so this raises no alarm.
+    // Raise no alarm for an error status, because any client can make an origin refuse its cookies.
     if (status >= 400) return undefined;
     const noise = new Noise(control, held);
     const parts = noise.beyond(actual, echoesOf(check));
