@@ -71,7 +71,7 @@ export class PeerSources implements PeerFill {
     // Until purges are reconciled after a restart or partition, a peer could offer a purged response.
     if (site.cutOff === 'revalidate' && !reconciled()) return undefined;
     const isRefresh = options.use === 'younger';
-    // A replica from a peer would replace the trusted one, and need the origin anyway.
+    // Refresh without peers: their replica would replace the trusted one, and need the origin's check anyway.
     if (isRefresh && site.verify === 'origin') return undefined;
     const file = fileKeyOf(key);
     const silent = new Set<PopId>();
@@ -84,7 +84,7 @@ export class PeerSources implements PeerFill {
       prefersPeers: !options.endsAtParent && (site.shield === 'home' || options.use !== 'if-faster'),
       reachable: () => allowed.filter((pop) => !silent.has(pop)),
     };
-    // The replicas of other holders expire together with the one that is being refreshed.
+    // Let a parent revalidate for us. A plain pull gains nothing, because all holders' replicas expire together.
     if (isRefresh) return this.#onBehalf(miss);
     const slice = sliceOf(key);
     return slice ? this.#slice(miss, slice.file) : this.#whole(miss);

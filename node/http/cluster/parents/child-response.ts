@@ -82,13 +82,13 @@ export class ChildResponse {
       if (this.#headAt === undefined) void this.#send(headOf());
       this.#headAt ??= this.#clock.monotonic();
     };
-    // A passed body stays in its call, because no other source could continue it if the link broke.
+    // Keep a passed body off the body link, because no other source could continue it if that broke.
     const isLong = !body.isPassed && (body.size ?? 0) > PIECE_BYTES;
-    // The compressed length of a response for one client could reveal a secret in it.
+    // Compress only reusable responses. The compressed length of a personal one could reveal a secret in it.
     const mayCompress = source.isReusable === true;
     let bytes = 0;
     try {
-      // Until its first piece, a stored body may turn out to be lost, and the fetch of another request may fail.
+      // Hold back the head of a stored or collapsed response until its first piece, because its body may still fail.
       if (!source.stored && !source.isCollapsed && !file) begin();
       for await (const piece of body.whole ? [body.whole] : body.read()) {
         begin();

@@ -103,12 +103,12 @@ export class Children {
     offerLink(this.#open.get(name));
     this.#open.get(name)?.allow(until);
     if (!request) return [];
-    // The calls that let responses continue must always find a slot.
+    // Limit the open responses, so that the calls that let them continue always find a slot.
     if (this.#isClosing || this.#open.has(name) || this.#open.size >= 8 * RESPONSES_MAX)
       throw new PresageError('PEER_BUSY');
     signal.throwIfAborted();
     const admitted = this.#admit(from, request);
-    // The child has applied the quotas of its client.
+    // Exempt the request from quotas, because the child has applied those of its client.
     const client = { address: '', region, prefixHash: from, isFront: false, isExempt: true };
     const permit = quotas.admit(client);
     // Without memory, refuse at once: the child has other sources, and need not wait for this one.
@@ -175,7 +175,7 @@ export class Children {
     const request = new EdgeRequest(head, false, this.#harmless, isAddress(address) ? address : '');
     request.resolved = resolved;
     if (!isBackground) request.shape(effectiveRules.settings, true);
-    // A path that is no usual spelling of the key counts as unknown.
+    // Refuse unknown headers, and also a path that is no usual spelling of the key.
     const isPlain = mayLeavePop(resolved, headers) && request.lines(FACTS.unknown).length === 0;
     if (effectiveRules.configHash !== configHash || !isPlain || request.needsForwardAuth)
       throw new PresageError('CONTENT_FORBIDDEN', 'the request was made under other rules, or is personal');
@@ -189,7 +189,7 @@ export class Children {
     for (let chosen = await replyToChild(exchange); ; ) {
       const { kind, error, stored } = chosen.source;
       if (error) throw new PresageError(error);
-      // The child decides for itself what to serve while the origin fails.
+      // Report the failure instead of a stale response. The child decides what to serve while the origin fails.
       if (kind === 'stale') throw new PresageError('ORIGIN_UNREACHABLE');
       if (stored) response.reliesOn(stored.replica);
       const reply = narrowed(chosen, request, context.deps.clock.now());

@@ -17,7 +17,7 @@ export function mayLeavePop({ site, key, spelled, signed, host }: Resolved, head
   if (signed || Math.max(key.length, spelled.length) > KEY_MAX || !areStorable(headers)) return false;
   return headers.every(([name, value]) => {
     if (ADDED.has(name)) return name !== 'x-forwarded-host' || value === host;
-    // On a private site, the URL of a page has its token.
+    // On a private site, allow only a Referer without path and query, which would contain the page's token.
     if (name === 'referer' && site.private) return /^https?:\/\/[^/?]*\/?$/.test(value);
     return !CREDENTIALS.has(name) && !isDropped(name, false);
   });

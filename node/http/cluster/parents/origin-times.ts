@@ -90,7 +90,7 @@ export class OriginTimes {
     const placeMs = toldOf(self);
     const timeOf = (pop: PopId) => {
       const toldMs = toldOf(pop);
-      // PoPs in one place must agree even while a change is on its way.
+      // Give PoPs in this place our own time, so that they rank alike even while an update is in transit.
       return this.#isHere(pop) && toldMs !== UNREACHABLE_MS && placeMs !== UNREACHABLE_MS ? placeMs : toldMs;
     };
     return new Map([self, ...others].map((pop) => [pop, timeOf(pop)]));
@@ -147,7 +147,7 @@ export class OriginTimes {
   }
 
   #heard(from: PopId, times: readonly OriginTime[], areAll: boolean): void {
-    // A PoP that has restarted ranks itself without its former times.
+    // Forget the sender's earlier times. After a restart it ranks itself without them, and so must this PoP.
     if (areAll) for (const { told } of this.#sites.values()) told.delete(from);
     for (const time of times) {
       const [site] = time;

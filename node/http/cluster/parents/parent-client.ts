@@ -66,7 +66,7 @@ export class ParentClient {
     const response = continuedResponse(first.response, {
       clock: this.#deps.clock,
       isShareable: request.isShareable,
-      // A failure of the origin's own body would have cut a direct response too.
+      // Try no other source if the origin's own body has failed, which would have cut a direct response too.
       mayContinue: ({ code }) => !code.startsWith('ORIGIN_'),
       attempts: pops.length + 1,
       headers: request.headers,
@@ -104,7 +104,7 @@ export class ParentClient {
         );
         metrics.count('shielded_requests_total', { outcome: 'answered' });
         const { status, body } = answer.response;
-        // Background requests obey a pause that the origin asks for.
+        // Go direct after a doubtful status. Background requests do so only after a denial, to obey the origin's pause.
         if ((request.isBackground && !isDenial(status)) || !request.doubts(pop, status)) return answer;
         body.destroy();
         sources.length = earlier;
@@ -185,7 +185,7 @@ export class ParentClient {
   /** Whether this PoP knows of a purge, a write or a version that the parent did not know of. */
   #isOutdated(head: ParentHead, file: Resolved, sent: Fields, sources: readonly NamedPop[]): boolean {
     const { status, headers, fence, sharedForMs } = head;
-    // Only the origin can tell which of two versions is the current one.
+    // Distrust a parent's cached response that fails If-Range. Only the origin knows which version is current.
     if (sharedForMs !== undefined && status !== 206 && firstOf(sent, 'if-range') !== undefined) return true;
     const pops = sources.map(({ pop }) => pop);
     return (

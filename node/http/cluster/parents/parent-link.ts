@@ -77,7 +77,7 @@ export class ParentLink {
   constructor(pop: PopId, deps: ParentLinkDeps) {
     this.pop = pop;
     this.#deps = deps;
-    // A parent may still know the responses from before a restart of this PoP.
+    // Start at a random id, because a parent may still have open responses from before a restart of this PoP.
     this.#lastId = deps.random.uint32();
   }
 

@@ -164,7 +164,7 @@ export class ParentResponse {
         const step = this.isLinked ? Math.min(window / 2, 2 * CHUNK_BYTES) : window / 4;
         const isDue = read + window >= this.until + step || clock.monotonic() >= reportedAt + REPORT_MS;
         if (isDue && this.until < (length ?? Number.POSITIVE_INFINITY)) {
-          // The window may have shrunk, and a parent ignores a position that it already has.
+          // Always advance, even if the window has shrunk, because a parent ignores a position that it already has.
           this.until = Math.max(this.isLinked ? untilOf(read, window) : read + window, this.until + 1);
           reportedAt = clock.monotonic();
           this.#link.allow(this.until);
