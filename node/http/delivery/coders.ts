@@ -55,7 +55,7 @@ export async function* encodedPieces(encoder: Transform, body: Body): AsyncGener
   ended.catch(() => undefined);
   try {
     for await (const piece of body) {
-      // An encoder that fails does not call back.
+      // Also wait for `ended`, because an encoder that fails never calls back.
       await Promise.race([new Promise((resolve) => encoder.write(piece, resolve)), ended]);
       yield* output.splice(0);
     }

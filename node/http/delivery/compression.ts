@@ -20,7 +20,7 @@ export function formOf(requested: ResolvedRequest, response: StoredResponse | Re
   const names = 'replica' in response ? sharedNamesOf(response) : arrivingNamesOf(response);
   if (!names) return undefined;
   const { lines, coding } = request;
-  // Cookies that a rule names select a response for many clients, such as a language.
+  // Cookies in `key.cookies` are not personal: they select a response for many clients, such as a language.
   const isSelectedBy = (name: string) => names.includes(name) && lines(name).length > 0;
   const isPersonal = isSelectedBy('authorization') || (!settings.key?.cookies && isSelectedBy('cookie'));
   const own = 'replica' in response ? response.coding : codingOf(response.fields);
@@ -63,7 +63,7 @@ export function prepareForm(
   const { replica, coding, isReusable } = stored;
   const form = preferredCoding(accepted, CODINGS);
   if (hasFileTrait(replica.key, 'archive')) return;
-  // The client of a miss has had the text compressed on its way, and many pages get no second client.
+  // Skip plain text that a miss has stored: its client got it compressed already, and many pages get no second one.
   if (replica.source === 'client' && coding === 'identity') return;
   if (!form || form === coding || !isReusable || !sharedNamesOf(stored)) return;
   encodings.prepare(

@@ -102,10 +102,10 @@ export class Delivery {
       sent.headAt = clock.monotonic();
       return headOf(this.#deps, reply, to);
     };
-    // An unread body would be parsed as the next request.
+    // Close the connection if the request body is unread, or it would be parsed as the next request.
     const skipsBody = source.kind === 'none' && (source.error !== undefined || hasBody(message));
     if (skipsBody && isUnread(message)) response.shouldKeepAlive = false;
-    // A proxy may take a declined upgrade for a tunnel, and pass on further requests unchecked.
+    // Close after a declined upgrade. A proxy may take it for a tunnel, and forward further requests unchecked.
     if (message.upgrade && !to.signIn?.lasts) response.shouldKeepAlive = false;
     if (status === NO_RESPONSE.status || (source.error && (response.headersSent || response.destroyed))) {
       response.destroy();
@@ -160,7 +160,7 @@ export class Delivery {
     let pieces: AsyncIterator<Piece> | undefined;
     try {
       pieces = body.read()[Symbol.asyncIterator]();
-      // Until the first piece is there, another reply could take over. None can for one that is passed on.
+      // Hold back the head until the first piece, so that another reply can take over. None can for a passed body.
       const first = body.isPassed ? undefined : await pieces.next();
       response.writeHead(status, head());
       // The client must not have to wait for the first event to get the head.
@@ -168,10 +168,10 @@ export class Delivery {
       let next = first ?? (await pieces.next());
       while (!next.done && !response.destroyed) {
         const piece = next.value;
-        // The short pieces of a body without a length may be events, which must not wait.
+        // Do not pace the short pieces of a body without a length. They may be events, which must not wait.
         const size = body.size ?? (piece.length < PART_BYTES_MIN ? 0 : sent.bytes);
         await this.#sendPiece(piece, response, sent, uplink.paces(size, mayOverflow), limits);
-        // Reading on could fetch another slice.
+        // Stop reading once the client has left, or another slice might be fetched in vain.
         if (!response.destroyed) next = await pieces.next();
       }
       if (!next.done || sent.bytes !== (body.size ?? sent.bytes)) response.destroy();

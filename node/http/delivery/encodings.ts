@@ -159,7 +159,7 @@ export class Encodings {
     });
     this.#waitingBytes += size;
     this.#making.set(key, made);
-    // The chain must keep neither a failure nor a body.
+    // Discard the result, or the worker's promise chain would keep a failure or a body.
     this.#workers[worker] = made.then(
       () => undefined,
       () => undefined,
@@ -189,12 +189,12 @@ async function wholeForm({ body, coding }: Original, form: Coding): Promise<Uint
       pieces.push(Buffer.from(piece));
     }
   } catch (error) {
-    // Browsers forgive more than zlib, such as bytes after the end.
+    // Leave a body as it is if zlib rejects it. Browsers forgive more, such as bytes after the end.
     if (coding !== 'identity' && !(error instanceof PresageError)) return USELESS;
     throw error;
   }
   for await (const piece of encodedPieces(ENCODERS[form].stored(size), [Buffer.concat(pieces.splice(0))]))
     pieces.push(piece);
-  // A part of Node's pool would keep the whole pool in memory.
+  // Copy the result, because a slice of Node's buffer pool would keep the whole pool in memory.
   return new Uint8Array(Buffer.concat(pieces));
 }

@@ -60,7 +60,7 @@ export function withErrorPage(
       ['cache-control', 'no-store'],
     ],
     body: bodyInMemory(Buffer.from(page)),
-    // A front must not store the page in place of the response.
+    // Clear `stored`, or a front would cache the error page in place of the response.
     source: { ...source, stored: undefined },
     personal,
   };

@@ -12,7 +12,7 @@ export function fixedReply({ path, verbatim }: Resolved, action: Responding): Re
   const { rule, status } = action;
   const location = locationOf(rule, path, queryOf(verbatim));
   const fields: [string, string][] = location === undefined ? [] : [['location', location]];
-  // Caches would otherwise repeat a 301 or 404 for requests that the conditions do not hold for.
+  // Forbid storing, or caches would repeat a 301 or 404 for requests that do not meet the rule's conditions.
   if (rule.tests.length > 0) fields.push(['cache-control', 'no-store']);
   const { body: text } = rule.settings;
   if (text !== undefined)

@@ -38,7 +38,7 @@ export function narrowed(reply: Reply, request: EdgeRequest, now: number): Reply
 
 /** Returns a reply that only describes the response, such as a 304. */
 export function withoutBody(reply: Reply, status: number, added: Fields = []): Reply {
-  // A response that has just arrived may have fields that its client must not miss, such as Set-Cookie.
+  // Keep all fields of a response that has just arrived. Its client must not miss one such as Set-Cookie.
   const kept = reply.source.stored ? reply.fields.filter(([name]) => WITH_304.has(name)) : reply.fields;
   return { ...reply, status, fields: [...kept, ...added], body: NO_BODY };
 }

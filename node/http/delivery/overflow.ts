@@ -41,7 +41,7 @@ export function overflowingBytes(
   const { overflow } = resolved.effectiveRules.settings;
   if (!overflow || !uplink.isFull(deps.clock.monotonic())) return 0;
   const { status, source, body, file } = reply;
-  // A request that has reached the origin must not do so again from another PoP.
+  // Redirect only hits and collapsed requests. Any other has reached the origin, and must not do so again.
   const isShared = source.isReusable && (source.kind === 'hit' || source.isCollapsed);
   if (!isShared || (status !== 200 && !file) || !mayMove(admitted)) return 0;
   const changes = changesFor(reply, resolved, request, pop) ?? {};
@@ -49,7 +49,7 @@ export function overflowingBytes(
   if (hasFileTrait(resolved.path, 'playlist') || LINKING_TYPE.test(firstOf(fields, 'content-type') ?? ''))
     return 0;
   if (fields.some(([name]) => KEEPING_FIELD.test(name)) || !canFollow(request, fields)) return 0;
-  // Browsers and players follow redirects. `curl -fO` saves an empty file, and reports success.
+  // Redirect only clients that follow, such as browsers and players. `curl -fO` would save an empty file and succeed.
   const follows =
     overflow === 'downloads' || isBrowser(request) || isCertainSegment(resolved, fields, (file ?? body).size);
   if (!follows) return 0;
@@ -86,7 +86,7 @@ function isCertainSegment({ path, site }: Resolved, fields: Fields, size = 0): b
 function mayMove({ request, resolved }: Admitted): boolean {
   const { site, name, signed, effectiveRules } = resolved;
   const { stripCookies, key } = effectiveRules.settings;
-  // A request that was redirected has none of the site's hosts, so nothing can loop.
+  // Move only requests for the site's own hosts. A redirected one has another host, so it cannot loop.
   if (hostName(request.host).toLowerCase() !== name || !site.hosts.includes(name)) return false;
   if (request.method !== 'GET' || request.isFromFront || signed || isPrivate(resolved)) return false;
   if (headerOf(request.head, 'authorization') !== undefined || request.lines(FACTS.unknown).length > 0)
@@ -105,7 +105,7 @@ function mayMove({ request, resolved }: Admitted): boolean {
 function canFollow({ head, range }: EdgeRequest, fields: Fields): boolean {
   const hasOrigin = headerOf(head, 'origin') !== undefined;
   if (!hasOrigin && !isBrowser({ head })) return true;
-  // Browsers state the mode only over TLS.
+  // Infer a missing mode from Origin, because browsers send Sec-Fetch-Mode only over TLS.
   const mode = headerOf(head, 'sec-fetch-mode') ?? (hasOrigin ? 'cors' : undefined);
   if (mode === 'navigate') return headerOf(head, 'sec-fetch-dest') === 'document';
   if (mode !== 'cors' || firstOf(fields, 'access-control-allow-origin') !== '*') return false;

@@ -74,7 +74,7 @@ export class PreparedResponses {
     if (isOwn) return response;
     const isRepeated = known?.age === age;
     cache.set(stored, { age, site: resolved.site, response: isRepeated ? response : undefined });
-    // A body from another cache stays in memory for as long as this refers to it.
+    // Also count a body that is not the replica's own, because this response keeps it in memory.
     if (isRepeated) this.#count(response.size + (body === stored.replica.body ? 0 : (body?.length ?? 0)));
     return response;
   }

@@ -28,7 +28,7 @@ function responseHeadersFor(
   const type = source.stored ? source.stored.contentType : firstOf(fields, 'content-type');
   const { responseHeaders } = forResponse(status, type).settings;
   if (source.stored || (status !== 304 && !type?.startsWith('multipart/byteranges'))) return responseHeaders;
-  // The type of the file is unknown. If a 304 lacks a header, its client keeps the one that came with the body.
+  // Skip headers of rules with `type`, which is unknown here. Drop them from a 304, so its client keeps the old ones.
   const changes = { ...responseHeaders };
   for (const { setting, entries = [], rule } of sources)
     for (const name of setting === 'responseHeaders' && rule.written.type ? entries : [])

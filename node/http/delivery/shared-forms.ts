@@ -55,7 +55,7 @@ export class SharedForms {
       if (this.#isOverwritten(position) || this.#bytes.toString('latin1', at + HEADER_BYTES, start) !== key)
         continue;
       const body = new Uint8Array(this.#bytes.subarray(start, start + this.#bytes.readUInt32LE(at + 4)));
-      // The checksum reveals a writer that has been stuck for a whole round.
+      // Verify the checksum: a writer that was stuck while the ring wrapped around may have damaged the entry.
       if (crc32(body, hash) === this.#bytes.readUInt32LE(at) && !this.#isOverwritten(position)) return body;
     }
     return undefined;

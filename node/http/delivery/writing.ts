@@ -92,7 +92,7 @@ export const paused = (clock: Clock, response: HttpResponse, ms: number): Promis
 export async function drained(response: HttpResponse, timeoutMs: number): Promise<void> {
   if (response.destroyed || !response.writableNeedDrain) return;
   await new Promise<void>((resolve) => {
-    // A queued response waits for an earlier one, which has this timeout too.
+    // Set no deadline for a queued response. It waits for an earlier one, which has this timeout too.
     const late = response.isQueued || response.isRelayed ? undefined : deadlineOf(response, timeoutMs);
     const done = () => {
       clearTimeout(late);
