@@ -65,7 +65,7 @@ export class Auditor {
     if (active() >= ACTIVE_MAX) return void this.#limit.reject();
     this.#active.set(replica.site, active() + 1);
     const details = { stored, source: replica.source, staleIfError: true };
-    // The origin client counts failures.
+    // Ignore a failure, which the origin client has counted.
     await this.#complete(fillFor('audit', detached(selecting, OWN_NETWORK), details)).catch(() => undefined);
     this.#active.set(replica.site, active() - 1);
   }
@@ -110,7 +110,7 @@ export class Auditor {
    */
   #requestFor(request: SharedRequest, replica: Replica): SharedRequest | undefined {
     const isSelected = this.#selects(request, replica);
-    // Only the request for a slice has the range and the variant of its file.
+    // Reuse the request for a slice, because only it has the range and the variant of the file.
     if (isSelected && sliceOf(replica.key)) return request;
     const common = commonVariant(replica.variant);
     const { site } = request.resolved;
@@ -119,7 +119,7 @@ export class Auditor {
     const fields = fieldsSelecting(common.replace(WITHOUT_COOKIES, ''), repeated);
     const requestWith = (own: Fields) => backgroundRequest(this.#context.options, site, replica, own);
     if (fields && common === replica.variant) return requestWith(fields);
-    // A response that does not allow CORS is particular to the Origin of its request, which identifies no client.
+    // Try the client's Origin, which identifies no person. A response that does not allow CORS is particular to it.
     const origins: Fields = request.lines(FACTS.crossOrigin).map((origin) => ['origin', origin]);
     const crossOrigin = fields && requestWith([...fields, ...origins]);
     if (crossOrigin && this.#selects(crossOrigin, replica)) return crossOrigin;
@@ -149,10 +149,10 @@ export class Auditor {
     if (!original && !provesUncacheable(outcome)) return;
     const { key16, variant, provenance } = suspect;
     const signer = provenance?.sources.at(-1)?.name ?? '';
-    // The origin may well have served the peer's client, who had another address.
+    // Do not blame the peer if the origin refuses the audit. It may have served the peer's client at another address.
     if (outcome.kind === 'uncacheable' && isOwnRequest(request) && outcome.response.status >= 300)
       return metrics.count('audits_total', { signer, verdict: 'refused' });
-    // The origin has nothing left to compare with.
+    // Record no verdict if the origin has removed the file, because there is nothing to compare with.
     if (outcome.kind === 'stored' && outcome.how === 'removed') return;
     const verdict = original ? verdictOn(suspect, original) : 'different';
     cluster?.audits?.record(suspect, verdict);

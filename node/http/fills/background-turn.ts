@@ -8,9 +8,9 @@ export function turnOf(request: FillRequest): Turn | undefined {
   if (!isOwnRequest(request)) return request.purpose === 'revalidation' ? BORROWED : undefined;
   const { purpose, replication, headers } = request;
   if (purpose === 'audit') return { priority: 'check', isPatient: true };
-  // A client of that peer waits for the slice.
+  // Do not queue a peer's request unless it is a prefetch, because a client of that peer waits for the slice.
   if (purpose === 'peer' && !headers.some(([name]) => name === 'sec-purpose')) return undefined;
-  // Preloads and lazy scripts work through lists of their own, which a pause must not use up.
+  // Preloads and lazy scripts wait out a pause of the origin. Failing fast would use up their lists of files.
   const isPatient = purpose === 'release' || (purpose === 'copy' && !replication);
   return { priority: PURPOSES[purpose].isBulk ? 'bulk' : 'soon', isPatient };
 }

@@ -88,7 +88,7 @@ export class Cacheability {
     const paths = effectiveRules.settings.lifetime?.[200]
       ? deciderOf(effectiveRules, 'lifetime', '200')?.written.path
       : [];
-    // Exceptions alone, or a star alone, stand for all paths, and so for long polls too.
+    // Trust only a rule that names paths. Exceptions alone, or a star alone, match all paths, and so long polls too.
     return paths?.some((path) => !/^!|^[/*]*\*$/.test(path)) === true;
   }
 

@@ -119,7 +119,7 @@ export class CommonVariants {
       .map((replica) => this.#context.stored(replica, resolved.site))
       .find((stored) => stored.fresh(deps.demand.now()));
     if (held && held.clearance === undefined) return;
-    // A head that is cleared for another value is the evidence of that value.
+    // If the same head is cleared for another header value, this request is the second value that got this body.
     const isOfOther = held?.bodyId === model.bodyId && !held.selectedBy(lines);
     if (hasTwoValues || isOfOther) await this.#fetch(request, model, fields, undefined);
     else if (!held) await this.#clear(request, model, fields);
@@ -139,7 +139,7 @@ export class CommonVariants {
     const { resolved, lines } = request;
     const { headers } = model;
     const names = unkeyedList(lines, headers);
-    // Cookies belong to one person, who stays at one PoP.
+    // Clear no variant for cookies. They belong to one person, who stays at one PoP, so no peer would use it.
     if (names === '' || names.split(' ').includes('cookie')) return;
     await this.#constant.attempt(`${resolved.site.id} ${names}`, unkeyedPartOf(lines, model), () =>
       this.#fetch(request, model, fields, clearanceOf(lines, headers, resolved.key16)),
@@ -160,7 +160,7 @@ export class CommonVariants {
     deps.metrics.count('edge_refetched_total');
     const outgoing = backgroundRequest(options, resolved.site, resolved, fields);
     const request = fillFor('commonVariant', detached(outgoing, requester.network), { model, clearance });
-    // The origin client counts failures.
+    // Ignore a failure, which the origin client has counted.
     const common = await this.#complete(request).catch(() => undefined);
     if (common) this.#tried.delete(id);
     return common !== undefined;

@@ -72,7 +72,7 @@ export class Confirmations {
         variant: variant.replace(ABSENT, ''),
         clientHeaders,
       });
-    // An ordinary miss then replaces the response.
+    // Without a request that could confirm the response, let an ordinary miss replace it.
     if (!outgoing) return { why: 'stale', stale };
     const name = key16 + variant;
     if (!this.#pending.has(name))
@@ -89,12 +89,12 @@ export class Confirmations {
     const { index, clock, demand } = this.#context.deps;
     const { replica } = stored;
     const { key, key16, site, variant, configHash, provenance } = replica;
-    // A purge that arrives in the meantime must still apply afterwards.
+    // Take the ticket before the request, so that a purge that arrives in the meantime still applies.
     const ticket = index.begin(key, key16, site, configHash);
     const requestedAt = demand.now();
     try {
       const headers = await this.#ask(outgoing, stored);
-      // A write or another response may have taken its place in the meantime.
+      // Check that the replica is still stored, because a write or a newer response may have replaced it.
       const isCurrent = (await index.load(key16)).some(
         (held) => held.variant === variant && held.receivedAt === replica.receivedAt,
       );
@@ -106,7 +106,7 @@ export class Confirmations {
           tags: surrogateKeysOf(headers),
           requestedAt,
           receivedAt: demand.now(),
-          // The rest of a large body still depends on its sources, but they have not signed these headers.
+          // Keep the sources, on which the rest of a large body depends. Drop the signature of the old headers.
           provenance: provenance && { ...provenance, signature: undefined },
         });
       forget();
@@ -119,7 +119,7 @@ export class Confirmations {
   async #ask(outgoing: UpstreamRequest, stored: StoredResponse): Promise<Fields | undefined> {
     const { origin, clock } = this.#context.deps;
     const { resolved, path, headers, requester } = outgoing;
-    // A server that compresses while it sends would answer a range with other bytes.
+    // Request only the start of a large body, unless it is compressed: a range could then have other bytes.
     const isLarge =
       stored.file || (stored.replica.size > HEAD_BYTES && codingOf(stored.headers) === 'identity');
     const range = isLarge ? [rangeField({ start: 0, end: HEAD_BYTES })] : [];

@@ -26,7 +26,7 @@ const MISSES_MAX = 2;
 /** Whether a response has bytes that any client may get. */
 export function isShareablePart(context: EdgeContext, resolved: Resolved, response: OriginResponse): boolean {
   const { refusal, names } = context.policyOfWhole({ ...resolved, key: fileKeyOf(resolved.key) }, response);
-  // After If-Range, a 206 may lack the date or the type from which its file has its lifetime.
+  // Accept a 206 without a lifetime: after If-Range, it may lack the date or type that gives its file one.
   const lacksFields =
     refusal === 'freshness' &&
     response.status === 206 &&
@@ -55,7 +55,7 @@ export function originAsSource(
   }
   return {
     async pause(ms, totalMs) {
-      // The client's connection would be closed in the meantime.
+      // Give up once the pauses reach the client's timeout, which would close its connection anyway.
       if (totalMs >= context.options.clientTimeoutMs || permit.signal.aborted) return false;
       await atMost(clock, ms, new Promise<void>((left) => permit.signal.addEventListener('abort', left)));
       return true;
@@ -128,7 +128,8 @@ export function continuedReply(
     let [last, misses, hasBegun] = [first, 0, false];
     const sources: Sources<Piece> = {
       pause: (ms, totalMs) => origin.pause(misses < MISSES_MAX ? 0 : ms, totalMs),
-      // Before the first byte, any other reply can take over. A client whose own request for a small file has failed gets that failure.
+      // Continue only after the first byte; before it, another reply can take over.
+      // If the origin fails a client's own request for a small file, that client gets the failure.
       mayContinue: ({ code }) =>
         hasBegun && (source.isCollapsed || source.isDownload || !code.startsWith('ORIGIN_') || misses > 0),
       async next(range, failure) {

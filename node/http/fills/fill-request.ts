@@ -40,7 +40,7 @@ export function fillFor(
 export function peerUseOf({ purpose, skipsPeers, isForChild, resolved }: FillRequest): PeerUse | undefined {
   const { peers } = PURPOSES[purpose];
   if (peers === 'never' || skipsPeers || isForChild) return undefined;
-  // A registry counts each GET of a manifest as a pull.
+  // Prefer peers for a manifest, because a registry counts each GET of one as a pull.
   return peers === 'if-faster' && isRegistryManifest(resolved) && namedHashOf(resolved.key)
     ? 'preferred'
     : peers;
@@ -48,7 +48,7 @@ export function peerUseOf({ purpose, skipsPeers, isForChild, resolved }: FillReq
 
 /** Whether the origin would refuse a background request. An audit would take that for proof that a replica is wrong. */
 export function lacksCredentials({ purpose, resolved, isBackground, isForChild }: FillRequest): boolean {
-  // This PoP or its child could read the index, and the URL names its hash, so the content is not personal.
+  // Exempt a file that its URL names by hash, from an index that this PoP or its child could read. It is not personal.
   const isListed = purpose === 'published' || (purpose === 'client' && isForChild);
   return (
     isBackground && needsClient(resolved.effectiveRules.settings) && !(isListed && namedHashOf(resolved.key))
@@ -60,9 +60,9 @@ export function mayUseParent(request: FillRequest): request is FillRequest & Ano
   const { purpose, resolved, replication } = request;
   if (request.lane !== 'anonymous' || lacksCredentials(request)) return false;
   if (purpose === 'holders' || replication?.isLocal || replication?.isPeersOnly) return false;
-  // A query in a feed may identify its subscriber.
+  // Keep a feed's URL with a query from parents, because the query may identify the subscriber.
   if (purpose === 'published' && resolved.hasQuery) return false;
-  // A tag is resolved with HEAD, and its manifest then requested by its hash.
+  // Use no parent for a tag. It is resolved with HEAD, and only its manifest is then requested, by hash.
   if (purpose !== 'refresh' && isRegistryManifest(resolved) && !namedHashOf(resolved.key)) return false;
   return purpose !== 'release' && purpose !== 'resolution';
 }
@@ -88,9 +88,9 @@ export function requiredStatusOf({
   model = stored,
 }: FillRequest): number | undefined {
   const { status } = PURPOSES[purpose];
-  // These are background requests. The origin may refuse them and still serve clients.
+  // Never let these background requests store a refusal. The origin may refuse them and still serve clients.
   if (status === 'same') return model && !isRefusal(model.status) ? model.status : 200;
-  // Any other status may be due to the credentials of this client, or to the lack of a client.
+  // Require 200 here too, because another status may be due to this client's credentials, or to the lack of a client.
   return status === 200 || isBackground || lane === 'authorized' ? 200 : undefined;
 }
 

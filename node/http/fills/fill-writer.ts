@@ -61,7 +61,7 @@ export class FillWriter {
     const metadata =
       notes.length > 0 ? { ...described, headers: [...described.headers, ...notes] } : described;
     const body = new StreamingBody(this.#context.deps);
-    // A pause in a live stream is no stall.
+    // Detect no stalls in what may be a live stream, where pauses are normal.
     if (described.end !== 'doubtful') body.stallMs = this.#context.options.collapseTimeoutMs;
     // Fetch a download at full speed. The origin would close the connection of a client that pauses.
     if (described.isDownload) body.hurry();
@@ -75,7 +75,7 @@ export class FillWriter {
       status,
       received: notes.length > 0 ? [...headers, ...notes] : headers,
       length,
-      // After If-Range, a 200 may only mean that the file has changed.
+      // A 200 shows that the origin ignores ranges, except after If-Range, where the file may only have changed.
       ignoresRanges:
         sentStatus === 200 &&
         !fetched.parent &&
@@ -100,13 +100,13 @@ export class FillWriter {
     const startedAt = clock.monotonic();
     const check = file ? undefined : hashCheckOf(resolved.key, response);
     let isPaced = fill.pace !== undefined;
-    // The readers of a live stream must not wait for the disk.
+    // Let readers follow the disk only if the body is sure to end. Those of a live stream must not wait for it.
     const follower = end === 'certain' ? body : undefined;
     const options = {
       encrypted: resolved.site.private,
       size: response.length,
       isUnsized: response.length === undefined,
-      // A preload must not fail because of other downloads.
+      // Let the store refuse only a client's download. A preload must not fail because of other downloads.
       optionalBytes: isBackground ? undefined : response.length,
     };
     let writer: ContentWriter | undefined = new ContentWriter(this.#context.deps.blobs, options, follower);
@@ -138,7 +138,7 @@ export class FillWriter {
       silence?.begin();
       for await (const chunk of chunks) {
         silence?.end();
-        // A reader that falls behind waits for the end of the body, which may never come.
+        // Never outrun the readers of a live stream. One that falls behind would wait for an end that may never come.
         const isEager = end !== 'doubtful' && (response.length ?? body.length) <= EAGER_BYTES_MAX;
         const stall = isEager ? undefined : body.stalled();
         isPaced ||= stall !== undefined;
@@ -149,7 +149,7 @@ export class FillWriter {
         if (check && !check.add(chunk)) this.#distrust(fill, resolved, body);
         const disk = writer?.write(chunk);
         body.push(chunk, writer?.isFollowed);
-        // With a known length, clients are served before the last write has returned.
+        // Count the body in the backlog now: with a known length, clients finish before the last write returns.
         if (body.length === response.length) this.backlog.add(body.length, fill.done);
         if (disk) await waitFor(disk).catch(stopStoring);
         if (!writer && !(await body.room()))
@@ -175,20 +175,20 @@ export class FillWriter {
     const run = awaitRun?.();
     // Store at once if many bodies wait. A full backlog would keep further ones out of the store.
     if (run && !this.backlog.isHalfFull) await run;
-    // Readers that have fallen behind the memory window need the blob, even if it is outdated.
+    // Discard an outdated body only if it fits in memory. Otherwise, readers that have fallen behind need the blob.
     if (fill.invalidated && body.fitsMemory) {
       stopStoring(new PresageError('CONTENT_FENCED'));
       return aborted;
     }
     fill.ending = true;
     try {
-      // The clients go first. Otherwise they would wait for the hash and the index.
+      // Yield to the clients first, or they would wait for the hash and the index.
       await yieldTurn?.();
       const content = await writer.finish();
       body.stored(content.content);
       const { status } = response;
       fill.invalidated ||= model !== undefined && model.bodyId !== bodyIdOf(file, content.content);
-      // The store tests the tags of the new response, but a purge may name those of the one that it replaces.
+      // Also check the replaced response's tags for a purge. The store tests only those of the new one.
       fill.invalidated ||= former !== undefined && index.purgedSince(ticket, former.replica.tags);
       if (fill.invalidated) return content.body ? undefined : void index.release(content.content);
       const stored = await index.store(ticket, {
@@ -235,7 +235,7 @@ export class FillWriter {
     if (!exceeds(variants, held.length)) return;
     const usedAt = (replica: Replica): number =>
       Math.max(this.#context.stored(replica).usedAt, replica.receivedAt);
-    // Any client can create particular variants, so they go first.
+    // Evict particular variants first, because any client can create them.
     const rank = ({ variant }: Replica): number => Number(isParticular(variant));
     const least = [...held].sort((a, b) => rank(a) - rank(b) || usedAt(b) - usedAt(a)).slice(variants.max);
     for (const { variant } of least) await index.drop(key16, variant);

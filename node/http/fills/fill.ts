@@ -84,7 +84,7 @@ export class Fill {
       .catch((error) => ({ kind: 'failed', error: coded(error) }));
     this.done = this.outcome.then((outcome) => {
       this.result = outcome;
-      // That the clients of one fetch have left says nothing to those that wait for another.
+      // Keep the lock if this fetch was cancelled, because its waiters may still get the response of another.
       if (!waiters.signal.aborted) lock.release(this);
       return 'stored' in outcome ? outcome.stored : undefined;
     });
@@ -236,7 +236,7 @@ export interface Streaming extends Aged {
 
 /** Returns the fields that are stored with the response to `request` in addition to its own `headers`. */
 export function notesFor(request: FillRequest, headers: Fields): Fields {
-  // Only a client without unknown headers can lift the restriction of a cleared response.
+  // Keep the clearance through a background request. Only a client without unknown headers can lift it.
   const clearance = request.clearance ?? (request.isBackground ? request.stored?.clearance : undefined);
   if (clearance) return firstOf(headers, CLEARED_FIELD) === undefined ? [[CLEARED_FIELD, clearance]] : [];
   return request.crossed?.notes ?? notesOf(request, headers);

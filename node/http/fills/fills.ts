@@ -178,13 +178,13 @@ export class Fills {
       if (first) return this.move(requester, fill, first);
       fill.waiters.remove(requester);
       own = this.#start({ ...request, skipsPeers: true, isDirect: true }, lock);
-      // The client watches the fill that it has joined, which may be a refresh and never be late.
+      // Mark the joined fill late too: the client watches that one, which may be a refresh and never be late.
       void own.late.promise.then(fill.late.resolve);
     }
     const deserted = new Promise<void>((resolve) => own.waiters.deserted.addEventListener('abort', resolve));
     const first = await Promise.race([lock.take(), own.outcome.then(() => own), deserted]);
     if (!first) {
-      // The request ends with its client, or it would be logged with a response that nobody got.
+      // End the request once its client has left, or it would be logged with a response that was never sent.
       discardIfUncacheable(own);
       throw ABANDONED;
     }
@@ -261,7 +261,7 @@ export class Fills {
     const outcome = await fill.outcome;
     if (outcome.kind === 'failed') throw outcome.error;
     if (outcome.kind === 'uncacheable' && leader) outcome.response.body.destroy();
-    // Warming must back off and try again, whoever has sent the request that has failed.
+    // Report the status of a joined fill too, so that warming backs off and tries again.
     else if (outcome.kind === 'uncacheable') {
       const { status, receivedAt, requestedAt } = outcome.response;
       request.replication?.responded?.({ status, firstByteMs: receivedAt - requestedAt });
@@ -347,7 +347,7 @@ export class Fills {
     const isOvertaken = lock.isReleased && !result;
     const isFutile =
       isOvertaken || invalidated || request.uncollapsed || this.cacheability.wasNotReusable(key16);
-    // Slices are cheap for the origin, and a download leaves several behind.
+    // Abandon a slice with its client: slices are cheap for the origin, and one download leaves several behind.
     if (isFutile || isOwnRequest(request) || sliceOf(request.resolved.key)) return undefined;
     return this.#unattended.take(request.requester.network);
   }
@@ -377,7 +377,7 @@ export class Fills {
     const { stripped } = request;
     if (!stripped || obtained.kind === 'stored') return this.#conclude(fill, request, obtained);
     const { response } = obtained.fetched;
-    // A child must learn if the origin refuses this PoP. It validates the response too.
+    // Pass a denial or overload on to the child, which must learn of it and validates the response itself.
     const isOfParent = request.isForChild && (isDenial(response.status) || isDistress(response.status));
     if (isOfParent || this.#servesStale(request, response.status))
       return this.#conclude(fill, request, obtained);
@@ -410,7 +410,7 @@ export class Fills {
 
   #servesStale(request: FillRequest, status: number): boolean {
     if (!isFailure(status)) return false;
-    // A 429 may be its client's answer.
+    // A 429 to a client's request may be meant for that client, so leave it to the stale policy below.
     if (request.staleIfError && (status !== 429 || turnOf(request))) return true;
     return this.#context.stalePolicy.allows(this.#heldAfter(request, status), request.lines, status);
   }
@@ -420,7 +420,7 @@ export class Fills {
       const { lifetimeMs, status } = this.#context.stored(obtained.replica);
       if (sliceOf(request.resolved.key)) return obtained;
       if (lifetimeMs === 0) this.#notReusable(request, status);
-      // A peer's replica may be older than the last response.
+      // Do not turn collapsing on for a peer's replica, which may be older than the last uncacheable response.
       else if (obtained.how === 'peer') this.cacheability.wasReusable(request.resolved);
       else this.cacheability.reusable(request.resolved, unknownPartOf(request.lines));
       return obtained;
@@ -471,14 +471,14 @@ export class Fills {
       cacheability.explain(key16, why);
       return { kind: 'uncacheable', why, isStorable, ...fetched };
     };
-    // A cacheable error must not replace a response that a higher limit would still let this PoP serve.
+    // Do not store an error over a good response, which a higher stale-if-error limit could still serve.
     const held = this.#heldAfter(request, status);
     if (held && !isFailure(held.status)) return uncacheable('status');
     // The origin has confirmed the client's own copy. That does not show whether the response may be stored.
     if (response.status === 304) return { ...fetched, kind: 'uncacheable', why: 'partial' };
     const wasEndless = cacheability.whyUncacheable(key16) === 'event-stream';
     cacheability.explain(key16, undefined);
-    // The origin wants a credential, which no request without a client has.
+    // Remember the refusal: the origin wants credentials, which no background request has.
     if (request.isBackground && (status === 401 || status === 403)) cacheability.refused(resolved);
     // Do not record a 408, 429 or 5xx as uncacheable, or waiting peers would give up the URL.
     if ((request.purpose === 'warming' || (request.isBackground && request.isForChild)) && isDistress(status))
@@ -493,14 +493,15 @@ export class Fills {
     const framed = response.framed || bodiless(status);
     const why =
       policy.refusal ?? (!framed ? 'framing' : length > options.maxObjectBytes ? 'size' : undefined);
-    // An audit must not repeat a request that may be valid only once, and a 304 would confirm a forged body.
+    // Do not store a parent's response without a lifetime, which could never be verified.
+    // An audit must not repeat a request that may work only once, and a 304 would confirm a forged body.
     const needsOrigin = fetched.parent && policy.lifetimeMs === 0 && !request.isBackground && !isSlice;
     if (why || needsOrigin) {
       this.#notReusable(request, status);
       return uncacheable(why ?? 'freshness', !why);
     }
     const end = endOf(resolved, response, policy);
-    // Such a body turns the lock on only once it has ended. A further client would start in the past of a stream.
+    // Turn collapsing on only once such a body has ended, or a further client would start in a live stream's past.
     const mayBeEndless = end === 'doubtful' || (end === 'likely' && wasEndless);
     if (end === 'doubtful' && wasEndless && cacheability.wasNotReusable(key16))
       return uncacheable('event-stream');

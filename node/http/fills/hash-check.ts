@@ -29,7 +29,7 @@ export function hashCheckOf(key: string, { status, headers, length }: OriginResp
   const pieces: Buffer[] = [];
   let received = 0;
   const verify = (): boolean | undefined => {
-    // A bucket may label a compressed layer with Content-Encoding, so the hash can be that of either form.
+    // Try the raw bytes, then the decoded ones. A bucket may label a compressed layer with Content-Encoding.
     if (state.copy().digest('hex') === named.hex) return true;
     if (!isCoded) return false;
     const content = received <= DECODED_BYTES_MAX ? decoded(Buffer.concat(pieces), headers) : undefined;

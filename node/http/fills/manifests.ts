@@ -95,7 +95,7 @@ export class Manifests {
     if (found) return { ...head, response: Buffer.isBuffer(found) ? withBody(head.response, found) : found };
     if (pulling === 'always') return send('GET');
     if (pulling === 'within-budget' && !named && this.budget.spend(site.id, headers)) return send('GET');
-    // The client could not pull the new image, but it can get the old one.
+    // With no pulls left, report 429 to serve the stale tag. The client could not pull the new image.
     if (servesStale(429) && statedPulls(headers, 'remaining') === 0) return withStatus(429);
     if (named && !request.isBackground && request.lane !== 'authorized')
       this.#resolved.set(named.resolved.key16, detached(request));
@@ -138,7 +138,7 @@ export class Manifests {
   #storeTagOf(manifest: Key16): void {
     const outgoing = this.#resolved.get(manifest);
     this.#resolved.delete(manifest);
-    // The origin client counts failures, and the next client tries again.
+    // Ignore a failure: the origin client counts it, and the next client tries again.
     if (outgoing) this.#fills.complete(fillFor('revalidation', outgoing)).catch(() => undefined);
   }
 }

@@ -83,9 +83,9 @@ export async function fetchDirectly(
       },
     });
     const ms = clock.monotonic() - startedAt;
-    // A refusal comes quickly, and would make the refused PoP the nearest.
+    // Do not time a refusal. It comes quickly, and would make the refused PoP seem the nearest.
     if (!isRefusal(response.status)) fetchTimes.firstByte(site.id, ms);
-    // A PoP that ranks late for its first handshake would use a parent, and so never measure a warm connection.
+    // Report the time without the handshake, or this PoP would pick a parent and never measure a warm connection.
     cluster?.parents?.measured(site.id, response.status, response.firstByteMs ?? ms);
     return {
       ticket: how.ticket,
@@ -114,11 +114,11 @@ export function keyed(
   response: OriginResponse,
   stored?: StoredResponse,
 ): OriginResponse {
-  // The compressed variant would be hidden behind a newer one for all clients.
+  // Vary by Accept-Encoding if a compressed variant is stored, or this newer response would hide it from all clients.
   const hasCodedVariant =
     (response.status < 300 || (response.status === 304 && firstOf(response.headers, 'vary') !== undefined)) &&
     index.get(resolved.key16).some((held) => offerOf(held.variant) && codingOf(held.headers) !== 'identity');
-  // Browsers need no variant of their own if the PoP compresses, or if one response already serves all offers.
+  // Also leave room for a compressed variant, unless the PoP compresses or one response already serves all clients.
   const mayGetCodedVariant =
     response.status === 200 &&
     !resolved.effectiveRules.settings.compress &&

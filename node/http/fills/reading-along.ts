@@ -15,7 +15,7 @@ export function mayReadAlong(resolved: Resolved, { file, status, headers, receiv
   return (
     hasStrongValidator(headers, receivedAt) ||
     namedHashOf(resolved.key) !== undefined ||
-    // A playlist may have a number in its name too.
+    // Exclude text, because a playlist may have a number in its name just like a segment.
     (isSegment(resolved) && !isTransformable(headers))
   );
 }

@@ -62,7 +62,7 @@ export class RemovedFiles {
       keepMsOf(effectiveRules.settings, key) === 0
     )
       return obtained;
-    // Origins also refuse credentials with 404, or with a login page.
+    // Keep files only for anonymous requests, because origins also refuse credentials with 404 or a login page.
     if (request.lane !== 'anonymous' || sliceOf(key)) return obtained;
     return this.#find(fill, request, fetched).then(
       (kept) => {
@@ -121,7 +121,7 @@ export class RemovedFiles {
     const parse = (replica: Replica): StoredResponse => this.#context.stored(replica, resolved.site);
     for await (const pull of this.#context.deps.cluster?.removed?.(resolved, { source, awaited }) ?? []) {
       let found = await pull();
-      // Only a replica tells by which headers the file varies.
+      // Pull again for the right variant, because only the first replica shows by which headers the file varies.
       if (found && !parse(found.replica).selectedBy(lines))
         found = await pull(variantOf(parse(found.replica).names, lines));
       if (found && parse(found.replica).selectedBy(lines) && this.#mayKeep(resolved, parse(found.replica)))
@@ -133,7 +133,7 @@ export class RemovedFiles {
   #mayKeep(resolved: Resolved, stored: StoredResponse): boolean {
     const { index, demand } = this.#context.deps;
     const { replica, headers } = stored;
-    // Without a lifetime, the origin wants to authorize each request.
+    // Keep no file without a lifetime, because its origin wants to authorize each request.
     if (stored.lifetimeMs === 0 || !isFile(resolved, stored)) return false;
     if (
       !index.isTrusted(replica) ||
@@ -144,7 +144,7 @@ export class RemovedFiles {
     const now = demand.now();
     const date = firstOf(headers, REMOVED_FIELD);
     const removedAt = date === undefined ? now : (parseDate(date, now) ?? 0);
-    // The date may come from the clock of another PoP.
+    // Allow a date in the future too, because it may come from the clock of another PoP.
     return Math.abs(now - removedAt) < keepMsOf(resolved.effectiveRules.settings, resolved.key, headers);
   }
 }

@@ -46,7 +46,7 @@ export const isSelectable = memoized((variant) => variant.replace(NEGOTIATED, ''
  */
 export function fieldsSelecting(variant: string, repeated: Fields = []): Fields | undefined {
   if (!isSelectable(variant)) return undefined;
-  // Without Accept-Encoding, the origin sends a body that is valid for the same clients as a stored one without Vary.
+  // Omit Accept-Encoding by default, so that the body suits the same clients as a stored one without Vary.
   const fields = new Map([...withoutFields(commonFields(false), 'accept-encoding'), ...repeated]);
   for (const [, name = '', value] of variant.matchAll(NEGOTIATED)) {
     if (value === undefined) fields.delete(name);
@@ -61,7 +61,7 @@ export function sharedRequest(context: EdgeContext, exchange: Exchange, stripped
   const isAuthorized = request.lane === 'authorized';
   const unknown = isAuthorized ? [] : request.lines(FACTS.unknown).map(nameOf);
   const isHidden = (name: string) => CREDENTIALS.has(name) || unknown.includes(name);
-  // The proxy of one client must not turn off the origin's compression for all.
+  // Drop Via, or the proxy of one client could turn off the origin's compression for all.
   const fields = withoutFields(forwarded(context, exchange, true), 'via');
   const isPersonal = request.lane === 'personal';
   return {
@@ -198,7 +198,7 @@ export function likeClientsOf(
   const isGuess = replication && replication.clientHeaders === undefined && !replication.fields;
   if (!isGuess || model?.clientHeaders === undefined || !isSelectable(model.variant)) return request;
   const { site, key } = resolved;
-  // The variant stays the one that the replication has chosen.
+  // Keep the fields that select the variant, so that it stays the one that the replication has chosen.
   const isKept = ([name]: Fields[number]) =>
     [SCHEME_FIELD, 'accept-encoding', 'origin'].includes(name) || model.variant.split('\n').includes(name);
   const known = context.repeated.fieldsFor(site, key, model.clientHeaders).filter((field) => !isKept(field));

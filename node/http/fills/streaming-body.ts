@@ -143,7 +143,7 @@ export class StreamingBody implements Follower {
       for (const reader of this.#readers) slowest = Math.min(slowest, reader.at);
       this.#trim(slowest);
       if (this.#end - slowest < WINDOW_BYTES) return true;
-      // The leader starts reading long before the window is full, so no reader will come.
+      // Give up if no reader has attached yet. The leader would have done so long before the window was full.
       if (!this.#attached) return false;
       await new Promise<void>((resolve) => this.#draining.push(resolve));
     }

@@ -83,7 +83,7 @@ export class Upstream {
     const { cluster } = this.#context.deps;
     const use = peerUseOf(request.isDirect ? { ...request, skipsPeers: false } : request);
     if (!use || !cluster?.hasPeers() || !mayUseParent(request)) return undefined;
-    // A parent must not carry a background request past a pause.
+    // Use no parent for a background request during the origin's pause, which it would circumvent.
     if (turnOf(request) && this.#context.background.of(request.resolved).pausedMs > 0) return undefined;
     return cluster.parents?.routeFor(request, use, request.isDirect || request.uncollapsed);
   }
@@ -140,7 +140,7 @@ export class Upstream {
       const obtained = reserve && !carriesSession(request) ? this.#hedged(origin, request, reserve) : origin;
       return sent === request ? obtained : { ...(await obtained), sent };
     }
-    // Only the origin itself can settle a doubt.
+    // Use no parent, because only the origin itself can verify a suspect replica.
     fill.route = () => undefined;
     const head = async () => this.#send(sent, [], fill, 'HEAD');
     const proven = await this.#auditor.verify(fill, sent, suspect.replica, head);
@@ -155,7 +155,7 @@ export class Upstream {
     const { purpose, stored, staleIfError, uncollapsed, resolved, source } = request;
     const peers = deps.cluster?.peers;
     if (purpose !== 'client' || !stored?.isReusable || staleIfError || uncollapsed) return undefined;
-    // The replicas of other PoPs have the same version, and mostly expire at the same time.
+    // Skip peers if a valid response may never be served stale: theirs is the same, and mostly expires with it.
     if (stalePolicy.limitOf(stored) === undefined && deps.index.validity(stored.replica) === 'valid')
       return undefined;
     if (!peers?.isHeld?.(resolved.key16)) return undefined;
@@ -196,7 +196,7 @@ export class Upstream {
 
   /** Fetches a resource, or revalidates `held`. Repeats the request only after a response that could be stored. */
   async #askOrigin(fill: Fill, request: FillRequest, held: StoredResponse | undefined): Promise<Obtained> {
-    // Unknown headers must not change a common response through a 304.
+    // Do not revalidate with unknown headers, which could change a common response through a 304.
     const isUnkeyed = held && !held.isParticular && unkeyedNames(request.lines, held).length > 0;
     let stored = held && !isUnkeyed && isRevalidable(this.#context, held) ? held : undefined;
     for (let repeated = 0; ; ) {
@@ -214,7 +214,7 @@ export class Upstream {
         if (confirmed) return confirmed;
         // The resource was invalidated during revalidation, or the 304 cannot be used. Fetch it unconditionally.
       } else if (repeated < REPEATS_MAX && this.#isPurged(request, fetched)) {
-        // No client has received any of the response, so it can be fetched again.
+        // Fetch again after a purge, which is possible because no client has received any of the response.
         response.body.destroy();
         repeated++;
       } else {
@@ -260,8 +260,8 @@ export class Upstream {
     const { deps } = this.#context;
     const conditions =
       stored && !slice ? this.#parts.revalidations.conditionsFor(stored, deps.demand.now()) : [];
-    // A revalidation costs the origin no body, and a 304 from a parent would leave no trace in the provenance.
-    // But a slice whose pull has failed streams from the parent, which may only be busy.
+    // Revalidate directly: it costs the origin no body, and a parent's 304 would leave no trace in the provenance.
+    // A slice still streams from the parent after a failed pull, because the parent may only be busy.
     const send = (fields: Fields) => {
       const route = conditions.length > 0 || request.purpose === 'refresh' ? undefined : fill.route();
       return route

@@ -65,7 +65,7 @@ export class UrlRecords {
   /** Returns a record for a change, and keeps it from being forgotten soon. */
   edit(key16: Key16): UrlRecord {
     const record = this.#records.get(key16) ?? {};
-    // Moving an entry at each request would slow down all look-ups of a popular URL.
+    // Move a record to the end only now and then. Doing so at each request would slow the lookups of a popular URL.
     if (record.place !== undefined && this.#places - record.place < RECORDS_MAX / 4) return record;
     record.place = this.#places++;
     this.#records.set(key16, record);

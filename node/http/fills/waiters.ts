@@ -63,7 +63,7 @@ export class Waiters implements Attendance {
     const leave = this.#waiting.get(requester) ?? (() => this.remove(requester));
     this.#waiting.set(requester, leave);
     this.#leavePlace();
-    // A network that has used up its share must not delay others by being the first to request a resource.
+    // Queue for this network too, or a leader whose network has used up its share would delay all waiters.
     this.#claim?.share(network);
     this.#isShared ||= network !== this.leader.network;
     if (signal?.aborted) leave();
@@ -78,7 +78,7 @@ export class Waiters implements Attendance {
 
   /** Reports that the response head has arrived. */
   streaming(arriving: Pick<Arriving, 'body' | 'length' | 'end'>): void {
-    // A response that has outlasted its clients is expensive, and would probably outlast the next ones too.
+    // Finish a larger body if all clients have left already: so slow a response would outlast the next ones too.
     const worthBytes = this.deserted.aborted ? EAGER_BYTES_MAX : WINDOW_BYTES;
     this.#arriving = { ...arriving, worthBytes, since: this.#clock.monotonic() };
     if (this.#place) this.#review();
@@ -97,7 +97,7 @@ export class Waiters implements Attendance {
   retain(): void {
     this.#isRetained = true;
     this.#leavePlace();
-    // A request outlives the fills of its slices, and its signal would keep all their bodies in memory.
+    // Remove the listeners: a request outlives the fills of its slices, and would keep all their bodies in memory.
     for (const [{ signal }, leave] of this.#waiting) signal?.removeEventListener('abort', leave);
   }
 

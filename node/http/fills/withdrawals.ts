@@ -32,7 +32,7 @@ export async function withdrawExpired(
   successor?: Replica,
 ): Promise<void> {
   const { index, demand, written, cluster } = context.deps;
-  // A large file is revalidated with a range, whose response speaks for all of it if it forbids storing.
+  // Treat a 206 that forbids storing as a 200, because a large file is revalidated with a range.
   const status =
     response.status === 206 && context.policyOfWhole(resolved, response).refusal ? 200 : response.status;
   if (!stored || !CONCLUSIVE.has(status) || stored.fresh(demand.now())) return;

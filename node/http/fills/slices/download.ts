@@ -183,7 +183,7 @@ export class Download {
       await reader.received?.(length);
     }
     while (this.#position < end) yield await this.#nextPiece(end);
-    // Only a body that is read to its end leaves the connection usable.
+    // Read the body to its end, or its connection could not be reused.
     if (end === this.#options.range.end) await this.#pieces.next();
     if (suffix) yield suffix;
   }

@@ -172,7 +172,7 @@ export class SliceReader {
             content,
             at - offset,
             Math.min(range.end, end) - start - offset,
-            // The origin may not repeat its response to this client's own request.
+            // Never give up on the client's own open response when it stalls. The origin may not repeat it.
             attempt < ATTEMPTS_MAX && !this.#own?.isOpen,
           )) {
             at += piece.length;
@@ -227,7 +227,7 @@ export class SliceReader {
       const [run, startedAt] = [count > 1 ? new Run(clock) : undefined, clock.monotonic()];
       for (const awaitRun of Array.from({ length: count }, () => run?.join())) {
         const opening = this.#openFor(range, next, awaitRun);
-        // A failure matters only if the reader gets this far.
+        // Ignore a failure of the read-ahead, which matters only if the reader gets this far.
         void opening
           .then(({ stored }) => {
             ahead.opened(clock.monotonic() - startedAt);
@@ -280,11 +280,11 @@ export class SliceReader {
           (whole) => whole.stored,
           () => undefined,
         );
-        // The fill must have started before the client leaves.
+        // Wait for a lookup like the one in `#open`, so that the fill has started before the client can leave.
         await this.#load(resolved);
       }
     } catch {
-      // The client does not depend on the whole slice.
+      // Ignore the failure, because the client needs only its part of the slice.
     }
     return { resolved, content, offset: part.start - slice.start, stored };
   }
@@ -301,7 +301,7 @@ export class SliceReader {
     const isArriving = this.isArriving(rangeOfSlice({ file: this.#file, index }));
     const delay = isUsable(held) || isArriving || isCounted ? undefined : this.#client?.beforeFetch();
     if (delay) held = await delay.then(() => this.#load(resolved));
-    // The last attempt depends on neither the disk nor other PoPs or clients.
+    // Fetch the last attempt alone from the origin, so that no disk, peer or other client can fail it.
     const isLast = attempt === ATTEMPTS_MAX;
     if (held && isUsable(held) && !isLast) return { resolved, content: held, stored: Promise.resolve(held) };
     const { purpose, requester, headers, uncollapsed } = this.#request;
@@ -323,11 +323,11 @@ export class SliceReader {
     const joined = this.#fills.join(request);
     // Leave the run if another reader has begun the fill. The two runs would wait for each other.
     if (!joined.leader) void awaitRun?.();
-    // Players disconnect and return all the time, so a cancelled slice would soon be fetched again.
+    // Finish the slice even if the client leaves. Players reconnect all the time, and would fetch it again.
     if (this.#client && !PURPOSES[purpose].isBulk) joined.fill.waiters.retain();
     const { fill, leader } = this.#client ? await this.#fills.share(request, joined) : joined;
     const outcome = await fill.outcome;
-    // The origin may limit background requests alone, so a client waits only for the Retry-After of a client.
+    // Share only a Retry-After that a client's request got. The origin may limit background requests alone.
     const isLimited =
       outcome.kind === 'failed' && outcome.error.data.retryAfterMs !== undefined && !fill.isOwnRequest;
     if (outcome.kind === 'failed' && !leader && this.#client && !isLimited)
@@ -343,7 +343,7 @@ export class SliceReader {
     if (outcome.kind === 'stored') return outcome.replica;
     if (outcome.kind === 'streaming') return outcome.body;
     if (outcome.kind === 'discarded') throw new PresageError('INTERNAL', 'a slice has no marker');
-    // The headers of another client may have provoked the response.
+    // Do not share another client's failure or uncacheable response, which its headers may have provoked.
     if (!isLeader && (outcome.kind === 'uncacheable' || outcome.error.code === 'ORIGIN_CHANGED'))
       throw new PresageError('CONTENT_MISSING', 'the response for a slice cannot be shared');
     if (outcome.kind === 'failed') throw outcome.error;
@@ -381,7 +381,7 @@ export class SliceReader {
   async #load({ key16 }: Resolved): Promise<Replica | undefined> {
     const { index } = this.#context.deps;
     const fence = this.#client?.fence;
-    // A head from after the purge has a higher fence, so no new download joins those in progress.
+    // Let downloads in progress read purged slices. New ones cannot, because their head has a higher purge fence.
     const isRetained = (slice: Replica) =>
       fence && coversFence(slice.fence, fence) && index.isTrusted(slice) && index.isRetained(slice);
     return (await index.load(key16)).find(

@@ -158,7 +158,7 @@ export class Slicer {
     part: OriginResponse,
     send: SendRange,
   ): Promise<OriginResponse> {
-    // A short body must not keep the connection that the head may need.
+    // Read a short body now, to free the connection that the request for the head may need.
     const body = (part.length ?? 0) <= SLICE_BYTES ? Readable.from([await bytesOf(part)]) : part.body;
     const requested = send([rangeField(HEAD_RANGE)]).then(async ({ response }) => {
       const range = response.status === 206 && isVersion(response, file) ? rangeIn(response) : undefined;
@@ -239,7 +239,7 @@ export class Slicer {
 
   /** Cuts the head from a response. The rest of the body stays available to `fetchSlice`. */
   cutHead(file: SlicedFile, fetched: Fetched, request: FillRequest, { waiters }: Fill): Fetched {
-    // PoPs recognize a new version by its content, and two versions may start with the same bytes.
+    // Append the version's id. PoPs recognize a new version by its content, and two may start with the same bytes.
     const suffix = Buffer.from(idOf(file), 'hex');
     const head = this.#heads.get(fetched.response.body);
     const download = this.#open(file, fetched, request, head ? HEAD_BYTES : 0);
@@ -271,21 +271,21 @@ export class Slicer {
     )
       return cutSlice(open, wanted, fill);
     const sendRange = () => send([rangeField(wanted), ['if-range', file.validator]]);
-    // Background requests have their own pace.
+    // Only clients take turns here, because background requests have their own pace.
     const fetched = await (fill.isOwnRequest
       ? sendRange()
       : this.#turns.send(readerOf(request.requester, file), this.#downloads.get(idOf(file)), sendRange));
     const { response } = fetched;
     const { status } = response;
-    // A client's address may get it a private version with the same validator.
+    // Reject an unshareable part: a client's address may get it a private version with the same validator.
     const isOwn = status < 300 && !isShareablePart(this.#context, request.resolved, response);
     const range = !isOwn && isVersion(response, file) ? rangeIn(response) : undefined;
     if (range?.start === wanted.start && range.end === wanted.end)
       return { ...fetched, response: asSlice(sized(response, range)) };
-    // An origin may hide a file from Presage, and still serve clients.
+    // Keep the file after a 404 or 410 to a background request. The origin may still serve it to clients.
     const isHidden = fill.isOwnRequest && (status === 404 || status === 410);
     if (CONCLUSIVE.has(status) && !isHidden && !isOwn) this.retire(file, request.resolved);
-    // The origin has ignored the range. Responses in progress can still be completed.
+    // The origin has ignored the range. Cut the slice from its 200, so that responses in progress can finish.
     if (range && status === 200)
       return cutSlice(this.#open(file, fetched, request, wanted.start), wanted, fill);
     response.body.destroy();
@@ -304,12 +304,12 @@ export class Slicer {
       { heuristic: undefined, sharesCookies: false },
       receivedAt,
     );
-    // Without a lifetime from the origin, the link may work only once, and its download could not continue.
+    // Without a lifetime from the origin, assume that the link works only once, so a closed download could not resume.
     let isRepeatable = !isClient || (policy.isExplicit && policy.lifetimeMs > 0);
     let probe: Promise<unknown> | undefined;
     let place: SlotClaim | undefined;
     const mayPause = (ms: number) => {
-      // Another PoP reads slices for its client, and does not report when that client leaves.
+      // Limit the pause for another PoP by time, because it does not report when its client leaves.
       const isAwaited = isClient
         ? !owner?.aborted
         : requester.signal !== undefined && ms < options.clientTimeoutMs;
@@ -347,7 +347,7 @@ export class Slicer {
   /** Whether a download could continue later, as a request for its last byte shows. Throws `ORIGIN_*` or `CANCELLED`. */
   async #repeats(file: SlicedFile, request: FillRequest): Promise<boolean> {
     const { resolved, path, headers, credentials, requester } = request;
-    // A token that works now may expire before a slow client needs the last slice.
+    // Do not probe with a token: one that works now may expire before a slow client needs the last slice.
     if (resolved.signed || needsClient(resolved.effectiveRules.settings) || mayExpire(file.key)) return false;
     const fields: Fields = [
       ...withoutFields(headers, 'accept-encoding', ...NARROWING),
@@ -387,9 +387,9 @@ function sizeToSlice(request: FillRequest, response: OriginResponse): number | u
     return hasHead && range.size > wholeMaxOf(request, response) ? range.size : undefined;
   }
   if (extent !== 'by-size' || status !== 200 || length <= WHOLE_BYTES_MAX) return undefined;
-  // A token for the origin may expire before a slow client needs the last slice.
+  // Do not slice if the origin needs a token, which may expire before a slow client needs the last slice.
   if (resolved.signed || needsClient(resolved.effectiveRules.settings)) return undefined;
-  // A digest verifies a replica of the whole file, but not a slice.
+  // Keep the file whole, because the origin's digest can verify all of it, but not a slice.
   if (resolved.site.verify === 'origin' && statedDigest(response)) return undefined;
   return firstOf(headers, 'accept-ranges')?.toLowerCase() === 'bytes' ? length : undefined;
 }
@@ -414,7 +414,7 @@ function cutSlice(download: Download, range: ByteRange, { ticket, waiters }: Fil
   return {
     ...fetched,
     silence: download.silence,
-    // The purge fence must be that of the origin request.
+    // Use the download's purge fence, so that purges since its origin request apply to this slice.
     ticket: { ...ticket, ordinal: fetched.ticket.ordinal },
     response: asSlice({ ...fetched.response, body, length: range.end - range.start }),
   };

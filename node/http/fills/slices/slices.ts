@@ -140,7 +140,7 @@ export class Slices {
     const isSmall = wanted.reduce((sum, { start, end }) => sum + end - start, 0) <= SMALL_BYTES;
     const needsSlices =
       request.range !== undefined && mayFetch && !wanted.every((range) => reader.isArriving(range));
-    // The origin would have another version by the time that a slice is requested.
+    // Fetch no slices of a growing file. The origin would have another version by the time of each request.
     if (needsSlices && this.#isGrowing(exchange) && (await reader.lacking(wanted)).length > 0)
       return (
         this.#cache.partialReply(exchange, { kind: 'hit' }) ??
@@ -165,13 +165,13 @@ export class Slices {
     const mayMeetChange = !request.range && !isRecent && (isPartial || source.kind === 'peer');
     let hasBegun = false;
     const first = offerOf(context, file, head.fields, reader, async function* (start, end) {
-      // Stored slices may be outdated. A download will need the missing ones, which reveal it while there is a choice.
+      // Open a missing slice before the first byte, so that a changed file shows while another reply can take over.
       const isLater = !isLong && (missing ?? 0) * SLICE_BYTES > start;
-      // A slice from another PoP reveals nothing.
+      // Prefer a slice that only the origin has, because one from another PoP would not reveal a change.
       const lacking = mayMeetChange ? await reader.firstLacking(checked({ start, end })) : undefined;
       if (lacking !== undefined) await reader.open(lacking);
       else if (missing && (!request.range || isLater)) await reader.open(missing);
-      // A slowed client would hold the origin's response for as long as the head takes.
+      // Open the first slice early for a slowed client, or the origin's response would wait while it reads the head.
       const opensFirst = isPartial || needsSlices || request.limits?.isSlowed === true;
       for await (const piece of joined(head.body, reader, { start, end }, opensFirst)) {
         hasBegun = true;
@@ -186,7 +186,7 @@ export class Slices {
       const sources: Sources<Piece> = {
         pause: (ms, totalMs) => (own()?.isOpen ? Promise.resolve(true) : origin.pause(ms, totalMs)),
         mayContinue({ data }) {
-          // Before the first byte, the client can still get the origin's response to its own request.
+          // Before the first byte, prefer `fallback`, which can still forward the client's own request.
           hasBegun ||= own()?.isOpen === true || data.retryAfterMs !== undefined;
           return hasBegun && mayFetch && !permit.signal.aborted;
         },
@@ -212,7 +212,7 @@ export class Slices {
       body: { size: file.size, read },
       source: {
         ...(isPartial ? { why: 'partial', stored, isReusable } : source),
-        // Only the slices that were read tell how far the request had to go.
+        // Compute this late, because only the slices that were read show whether a peer or the origin was needed.
         get kind() {
           return source.kind === 'miss' ? 'miss' : (reader.fetched ?? source.kind);
         },
@@ -224,7 +224,7 @@ export class Slices {
         if (isOfCache(failure) || failure.data.refusal !== undefined) return passOn();
         return request.lane === 'personal' ? passOn() : failureReply(failure, context.pop, 'partial');
       },
-      // Slices have their own demand, so that for the resource concerns only the head.
+      // Report only the size of the head, because slices have their own demand.
       size: () => STORED_HEAD_BYTES,
       content: () => ({ headers: head.fields, read: () => [] }),
     };
@@ -296,13 +296,13 @@ export class Slices {
       fence,
       isSlowed: request.limits?.isSlowed === true && !child,
       beforeFetch: permit.beforeFetch,
-      // The reader of a segment goes on with the rest of the slice. One that has sought a position does not go back.
+      // Fetch the rest of the slice if it will be read: the reader of a segment goes on, but one that seeks does not.
       completes: ({ key16 }, { start, end }) =>
         !this.#isGrowing(exchange) &&
         (file.size <= HUGE_BYTES ||
           (end - start > SMALL_BYTES && end < file.size) ||
           !this.#isFirstRead(key16)),
-      // A child has counted the demand of its client.
+      // Count no demand for a child, which has counted that of its client.
       used: child ? ({ key16 }) => child.passedOn(key16) : used,
       reads: child?.reads,
     });
