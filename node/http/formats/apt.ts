@@ -112,7 +112,7 @@ async function flatRootOf(url: string, start: string, probe: Probe | undefined):
   const [first] = names;
   const outer = new Set(Array.from({ length: ROOTS_MAX }, (_, up) => new URL('../'.repeat(up), folder).href));
   if (first === undefined || outer.size === 1) return folder;
-  // Most packages lie beside or below their list.
+  // Try first the root that puts the packages beside or below their list, where most of them lie.
   const likely = [...outer].findLast((root) => new URL(first, root).href.startsWith(folder)) ?? folder;
   if (!probe) return likely;
   let isCertain = true;
@@ -120,7 +120,7 @@ async function flatRootOf(url: string, start: string, probe: Probe | undefined):
     for (const root of new Set([likely, ...outer])) {
       const status = await probe(new URL(name, root).href);
       if (!isLacking(status)) return root;
-      // Some servers refuse HEAD alone.
+      // A 403 does not prove that the package is missing, because some servers refuse only HEAD.
       isCertain &&= status !== 403;
     }
   if (isCertain) throw malformed(`the origin lacks its first packages, such as ${first.slice(2, 200)}`);

@@ -14,7 +14,7 @@ type Version = v.InferOutput<typeof VERSION>;
 export function crateParser(url: string): IndexParser {
   let versions: Version[] = [];
   const lines = byLines((line) => {
-    // cargo also skips the lines that it cannot read.
+    // Skip lines that cannot be parsed, as cargo does.
     const version = line.startsWith('{') ? v.safeParse(VERSION, line) : undefined;
     if (version?.success) versions = [...versions, version.output].slice(-VERSIONS_MAX);
     return [];

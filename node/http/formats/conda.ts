@@ -8,7 +8,7 @@ const FILE = /^[\w.+!-]+\.(?:conda|tar\.bz2)$/;
 /** Finds the packages in `repodata.json`. */
 export function repodataParser(url: string): IndexParser {
   let base = url;
-  // A path cannot spell the key `packages.conda`.
+  // Select with wildcards, because a JSON path cannot spell the key `packages.conda`.
   return jsonParser(['$.*.*', '$.v3.*.*'], (value, [section, name, stem]) => {
     if (section === 'info' && name === 'base_url' && typeof value === 'string')
       base = URL.parse(value.replace(/\/?$/, '/'), url)?.href ?? url;

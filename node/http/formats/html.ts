@@ -44,7 +44,7 @@ export class PageScanner {
     const blocker = this.#isInBody ? undefined : blockerOf(name, attributes);
     if (blocker) outline.addBlocker(name === 'link' ? attributes.href : attributes.src, blocker);
     else scanElement(name, attributes, outline);
-    // Only the `img` of a picture determines whether browsers load it at once.
+    // Collect a picture's sources until its `img`, which alone determines whether browsers load it at once.
     if (name === 'source' && attributes.srcset && this.#sources.length < CANDIDATES_MAX)
       this.#sources.push(attributes);
     else if (name === 'img') {
@@ -101,7 +101,7 @@ function scanElement(name: string, attributes: Attributes, outline: Outline): vo
     case 'audio':
     case 'source':
       outline.addPicture(poster);
-      // A whole film is too large to fetch for a visitor who may not play it.
+      // Add only playlists. A whole film is too large to fetch for a visitor who may not play it.
       if (src && PLAYLIST.test(src)) outline.add(src);
   }
 }

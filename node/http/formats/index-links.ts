@@ -79,7 +79,7 @@ export function jsonEditor(path: string, relink: Relink): LinkEditor {
     if (token[0] === '"') {
       last = token;
       const isWanted = isValue && depth === wanted.length && wanted.every((key, at) => key === keys[at]);
-      // Some encoders escape each slash.
+      // Unescape `\/`, because some encoders escape each slash.
       const link = isWanted
         ? relink(token.slice(1, -1).replace(/\\(.)/gs, (all, char) => (char === '/' ? char : all)))
         : undefined;

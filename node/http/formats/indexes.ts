@@ -55,7 +55,7 @@ export async function* readIndex(
     const encoding = encodingOf(start, headers);
     const decoder = new TextDecoder(encoding);
     for await (const bytes of whole) {
-      // Within the loop, so that a failure releases the body.
+      // Choose the parser inside the loop, so that a failure releases the body.
       parser ??= await parserFor(url, new TextDecoder(encoding).decode(start).trimStart(), probe);
       for (let at = 0; at < bytes.length; at += INDEX_STEP) {
         const files = parser.write(decoder.decode(bytes.subarray(at, at + INDEX_STEP), { stream: true }));
@@ -104,10 +104,10 @@ function encodingOf(start: Buffer, headers: Fields): string {
     [];
   try {
     const { encoding } = new TextDecoder(label);
-    // Programs declare the encoding of their strings, and then send UTF-8.
+    // Ignore a declared UTF-16: programs declare the encoding of their strings, and then send UTF-8.
     return encoding.startsWith('utf-16') ? 'utf-8' : encoding;
   } catch {
-    // Most URLs are in ASCII. A check reports the others.
+    // Read an unknown encoding as UTF-8. Most URLs are in ASCII, and a check reports the others.
     return 'utf-8';
   }
 }
@@ -120,7 +120,7 @@ async function unpacked(body: AsyncIterable<Uint8Array>): Promise<Body> {
   if (magic.startsWith('28b52ffd')) return decompressed(whole, 'zstd');
   if (magic === 'fd377a585a00') return (await import('./xz.ts')).unpackedXz(whole);
   const [, packer] = Object.entries(UNKNOWN_PACKERS).find(([first]) => magic.startsWith(first)) ?? [];
-  // Within a loop, so that the body is released.
+  // Throw inside a loop, so that the body is released.
   if (packer)
     for await (const _ of whole)
       throw noIndex(`it is compressed with ${packer}; publish it with gzip, xz or zstd too`);

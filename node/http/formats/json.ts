@@ -23,7 +23,7 @@ export function jsonParser(
     if (depth > DEPTH_MAX) throw new Error('its values are nested too deeply');
   };
   parser.onValue = ({ value, key, parent, stack }) => {
-    // An outer value that is selected too would otherwise keep all of these.
+    // Delete the value from its parent, which would keep all its members in memory if it is selected too.
     if (parent && typeof key === 'string') Reflect.deleteProperty(parent, key);
     unread = 0;
     files.push(...read(value, [...stack.slice(1).map((outer) => outer.key), key]));

@@ -82,7 +82,7 @@ export function listed(
 /** Returns undefined unless `hex` is a hash of that algorithm. */
 export function hashOf(algorithm: string, hex = ''): NamedHash | undefined {
   if (hex.length !== HEX_LENGTHS[algorithm] || !/^[0-9a-f]+$/i.test(hex)) return undefined;
-  // A substring would keep its piece of the index in memory.
+  // Copy the hash, because a substring would keep its piece of the index in memory.
   return { algorithm, hex: Buffer.from(hex, 'hex').toString('hex') };
 }
 

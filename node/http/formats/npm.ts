@@ -58,7 +58,7 @@ export function packumentParser(url: string): IndexParser {
 
 /** Finds what an installation requests next: the tarballs of the wanted versions, and their dependencies. */
 export function* scanPackument(text: string, outline: Outline): Generator<void, void> {
-  // A client waits for hundreds of these. They, or their excerpts, are short enough for one step of the faster parser.
+  // Use the faster `JSON.parse`: a client waits for hundreds of packuments, and each (or its excerpt) is short.
   const packument = v.parse(PACKUMENT, JSON.parse(text));
   for (const range of rangesOf(outline.wanted)) {
     const { success, output: version } = v.safeParse(
@@ -68,7 +68,7 @@ export function* scanPackument(text: string, outline: Outline): Generator<void, 
       ],
     );
     if (!success) continue;
-    // Of the builds for each platform, a client takes at most one.
+    // Skip builds for one platform, because a client takes at most one of them.
     if (!version.os && !version.cpu) outline.add(tarballOf(version, outline.base)[0]?.url);
     for (const [name, wanted] of dependenciesOf(version))
       outline.depend(`./${name.replace('/', '%2f')}`, registryOf(outline.base), wanted);
@@ -109,7 +109,7 @@ function* dependenciesOf(version: Version): Generator<[name: string, range: stri
   for (const [local, spec] of [...Object.entries({ ...dependencies, ...optionalDependencies }), ...peers]) {
     if (spec.length > RANGE_MAX || bundled.has(local)) continue;
     const [, name = local, range = spec] = /^npm:(@?[^@]+)@(.*)/.exec(spec) ?? [];
-    // Others name a file, a URL or a git repository.
+    // Skip dependencies that name a file, a URL or a git repository.
     if (NAME.test(name) && !/[:/]/.test(range)) yield [name, range || '*'];
   }
 }

@@ -45,7 +45,7 @@ export function decompressed(body: Body, codings: string): Body {
   if (codings.toLowerCase() === 'identity') return body;
   const decoders = decodersOf(codings);
   if (!decoders) throw new PresageError('INPUT_MALFORMED', 'unknown content coding');
-  // The reader of the returned stream receives all errors.
+  // Ignore errors in the callback, because the reader of the returned stream receives them all.
   return decoders.reduceRight<Body>((coded, decoder) => pipeline(coded, decoder(), () => undefined), body);
 }
 
