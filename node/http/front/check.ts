@@ -75,7 +75,7 @@ export class FrontCheck {
         ? `let the daemon write to ${settings.cache}, which must be the proxy_cache_path, without levels; keep the generated proxy_cache_key and "open_file_cache off"`
         : this.#reinstall;
     return this.#run('clearing', LASTING_SECONDS, remedy, async (test) => {
-      // An earlier downstream purge that clears everything would hide a failure.
+      // Wait for earlier downstream purges, because one that clears everything would hide a failure of this one.
       await this.#awaitPurges();
       const cached = await this.#cache(test);
       leases.purgeDownstream(test.lease?.tokens ?? []);
@@ -106,7 +106,7 @@ export class FrontCheck {
       if (!test.request || !headerOf(test.request, 'x-forwarded-for'))
         throw new Error('the front sends no X-Forwarded-For, so the regions of clients are unknown');
       for (let waited = 0; test.logged === 0 && waited < WAIT_MS; waited += PAUSE_MS) await sleep(PAUSE_MS);
-      // Another worker of the front may flush its lines a second later.
+      // Wait for duplicates, because another worker of the front may flush its lines a second later.
       await sleep(LEASE_SLACK_MS);
       if (test.logged !== 1)
         throw new Error(this.#front.logFailure ?? `one hit was logged ${test.logged} times`);

@@ -58,7 +58,8 @@ export class ClusterFronts {
           : streams.call(pop, CLEARANCE_PROTOCOL, waitMs, { deadlineMs: waitMs + CALL_MS });
       return { kind, ...(await clearance) };
     } catch (error) {
-      // A busy PoP may have no front at all. Purges share that query, so it cannot have the deadline of one of them.
+      // Ask again while time remains, because a busy PoP may have no front at all.
+      // Purges share the query for its front, so that cannot have the deadline of one of them.
       if (kind === 'unknown' && codeOf(error) === 'PEER_TIMEOUT' && waitMs >= CALL_MS)
         return this.clearance(pop, waitMs - CALL_MS);
       return { kind, state: 'not-cleared', reason: `its PoP did not report (${codeOf(error)})` };

@@ -160,7 +160,7 @@ export class Front implements LeaseIssuer {
   ): Lease | undefined {
     if (!this.adapter.purger) return this.leases.grantFixed(wanted);
     const owner = headerOf(message, 'presage-front');
-    // `Deliveries` needs a connection that stays open, and that serves one request at a time.
+    // Grant no lease unless the connection stays open and serves one request at a time, which `Deliveries` needs.
     if (owner === undefined || !response.shouldKeepAlive) return undefined;
     if (owner !== this.settings.name || this.checkFailure !== undefined)
       return this.leases.grantFixed(wanted);

@@ -31,7 +31,7 @@ export class LeaseIndex {
       if (until > now) return false;
       this.#remove(oldest);
     }
-    // The front may keep an earlier response under the same name, such as another variant.
+    // Merge with the earlier lease, because the front may still keep its response, such as another variant.
     const known = this.#remove(name);
     const earlier = known && known.until > now ? known : lease;
     const tokens = [...new Set([...earlier.tokens, ...lease.tokens])];

@@ -153,7 +153,7 @@ export class Leases {
     while (this.#confirmed < this.#requested && !this.#isClosed) {
       const [tokens, requested] = [this.#pending, this.#requested];
       this.#pending = new Set();
-      // Leases that are granted during the downstream purge must stay in the index.
+      // Take the names before the purge, so that leases granted during it stay in the index.
       const names = this.#index.take([...(tokens ?? [])]);
       try {
         await deliveries.settle(tokens);

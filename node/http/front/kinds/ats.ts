@@ -11,7 +11,7 @@ const URLS_MAX = 128;
 /** Apache Traffic Server 9. A downstream purge sends PURGE for each URL, because it cannot search by header. */
 export const ats: Adapter = {
   log: '/var/log/trafficserver/presage.log',
-  // The cache key has the scheme of the mapped URL, which is the same for all clients.
+  // Vary by the client's scheme. The front's cache key has only that of the mapped URL, the same for all clients.
   mark: (fields, lease) => leaseOnly.mark(lease ? [...fields, ['vary', 'x-forwarded-proto']] : fields, lease),
   nameOf: (request) => [hostOf(request), request.url].join(' '),
 
