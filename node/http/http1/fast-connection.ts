@@ -115,7 +115,7 @@ export class FastConnection implements ResponseHost, ServedConnection {
     const chunk = inbox.subarray(0, length);
     this.#rest = this.#rest ? Buffer.concat([this.#rest, chunk]) : chunk;
     this.#read();
-    // The next read of any connection overwrites the inbox.
+    // Copy the unparsed rest, because the next read of any connection overwrites the inbox.
     if (this.#rest?.buffer === inbox.buffer) this.#rest = Buffer.from(this.#rest);
     if (this.#rest && this.#rest.length > HEADER_BYTES_MAX) this.socket.pause();
   };
@@ -164,7 +164,7 @@ export class FastConnection implements ResponseHost, ServedConnection {
     const { socket } = this;
     while (this.#rest && this.persistence !== CLOSE && current.response.shouldKeepAlive && socket.writable) {
       const head = readHead(this.#rest);
-      // The requests of a sign-in share one connection to the origin.
+      // Start nothing ahead after a sign-in, whose requests share one connection to the origin.
       if (!head || head.target === current.target || signInOn(socket)) return;
       this.#pipeline ??= this.#deps.pipelineOf(socket);
       const response = this.#pipeline.add(head.target, new FastResponse(this, head.method === 'HEAD'));
@@ -218,7 +218,7 @@ export class FastConnection implements ResponseHost, ServedConnection {
     socket.resume();
     const isRetired = this.persistence === CLOSE;
     const isHttp2 = !this.#begun && !('encrypted' in socket) && bytes.toString('latin1', 0, 4) === 'PRI ';
-    // The `end` event has already fired, so the successor would wait for it forever.
+    // Close a half-closed socket: its `end` event has fired, so the successor would wait for it forever.
     if (this.#halfClosed) socket.destroy();
     else if (isHttp2) this.#successor = this.#deps.serveHttp2(socket, bytes);
     else this.#successor = this.#deps.slowPath.takeOver(socket, bytes, isRetired);
@@ -232,7 +232,7 @@ export class FastConnection implements ResponseHost, ServedConnection {
   };
 
   readonly #timedOut = (): void => {
-    // The wait for a response has its own timeouts, which may be longer.
+    // Ignore the idle timeout while a response is awaited. That wait has its own timeouts, which may be longer.
     if (
       !this.#halfClosed &&
       this.#current?.response.headersSent === false &&

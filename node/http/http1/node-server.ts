@@ -118,7 +118,7 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
   });
   server.setTimeout(timeouts.idle.max, (socket) => {
     const response = responseOn(socket);
-    // The wait for a response has its own timeouts, which may be longer.
+    // Ignore the idle timeout while a response is awaited. That wait has its own timeouts, which may be longer.
     if (response?.headersSent === false && response.req.complete && socket.writableLength === 0) {
       socket.setTimeout(timeouts.idle.max);
       return;
@@ -184,6 +184,6 @@ function escapedLocation({
 }: NodeJS.ErrnoException & { rawPacket?: Buffer }): string | undefined {
   const escaped = code === 'HPE_INVALID_URL' && rawPacket && withEscapedTarget(rawPacket);
   if (!escaped || escaped === rawPacket) return undefined;
-  // A second slash would name another host.
+  // Refuse a target that starts with two slashes, which would redirect to another host.
   return /^\S+ (\/(?![/\\])[!-~]*) /.exec(escaped.toString('latin1'))?.[1];
 }

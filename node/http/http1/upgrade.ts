@@ -41,7 +41,7 @@ export function acceptUpgrade(
   response.assignSocket(socket);
   const drained = () => response.emit('drain');
   const failed = () => socket.destroy();
-  // The wait for the head has its own timeouts. Its first byte restarts the idle timeout.
+  // Ignore the idle timeout until the first byte is written. The wait for the head has its own timeouts.
   const written = socket.bytesWritten;
   const timedOut = () => socket.bytesWritten > written && socket.destroy();
   socket.on('drain', drained).on('error', failed).on('timeout', timedOut);
