@@ -76,7 +76,7 @@ export class Http2Connection implements ServedConnection, StreamHost {
     });
     socket.setTimeout(deps.timeouts.idle.max);
     socket.on('timeout', () => {
-      // The wait for a response has its own timeouts, which may be longer.
+      // Ignore the idle timeout while a response is awaited. That wait has its own timeouts, which may be longer.
       if (this.#streams.awaitsHead && socket.writableLength === 0) socket.setTimeout(deps.timeouts.idle.max);
       else this.#timedOut('idle');
     });
@@ -171,7 +171,7 @@ export class Http2Connection implements ServedConnection, StreamHost {
   }
 
   #afterRead(): void {
-    // A map that cancels its tiles goes on over a new connection. Only a client that ignores GOAWAY reaches the limit.
+    // Send GOAWAY before the flood limit, so that an honest client, such as a map that cancels its tiles, reconnects.
     if (this.overhead.isNearLimit) this.retire();
     this.sender.flush();
     ensure(this.sender.backlog <= BACKLOG_MAX, ERROR.enhanceYourCalm, 'the client does not read');

@@ -233,7 +233,7 @@ export class Http2Streams {
     this.#stalls = 0;
     this.#host.overhead.earn(length);
     if (type === TYPE.data) stream.writer?.sent(length);
-    // A piece stays in memory until its last byte is sent, so a client gains nothing by reading all but that.
+    // Release the bytes only when the queue is empty, because a piece stays in memory until its last byte is sent.
     if (type === TYPE.data && stream.queue.length === 0) this.#hold(stream, 0);
     if (!(flags & FLAG.endStream)) return;
     // The rest of the request is no longer needed (RFC 9113 §8.1).
@@ -252,7 +252,7 @@ export class Http2Streams {
         stream.stalls = stream.queue.length > 0 ? stream.stalls + 1 : 0;
         // End the reservation of a long poll, which would otherwise block the later requests for as long as it lasts.
         if (stream.writer?.headersSent === false) this.#hold(stream, 0);
-        // On a very slow link, a response must get a turn before its client or its origin gives up.
+        // Promote a long-waiting response, or on a very slow link its client or origin would give up before its turn.
         stream.isOverdue ||= stream.stalls > 1 || this.#deferred.has(stream);
         const awaitsTurn = stream.sendWindow > 0 && this.#stalls <= STALL_CHECKS;
         if (stream.stalls <= STALL_CHECKS || awaitsTurn) continue;
@@ -343,7 +343,7 @@ export class Http2Streams {
   /** Whether the response to a further request would have somewhere to go. */
   #hasRoomFor({ priority, isOverdue, isWrite }: Stream): boolean {
     const { buffers } = this.#deps;
-    // A client may read no body until it has all heads.
+    // Hold nothing back while buffers are free, because a client may read no body until it has all heads.
     if (this.#heldBytes === 0 || buffers.freeBytes > 0 || this.#isFront) return true;
     if (buffers.isHoggedBy(this.#network)) return isWrite && this.#writes === 0;
     const urgency = this.#host.sender.followsPriorities ? (isOverdue ? 0 : priority.urgency) : LEAST_URGENT;
