@@ -86,7 +86,7 @@ const matches = (open: Acceptor, options: Options, secure: boolean): boolean =>
 
 /** Opens `added` and closes `removed`, or does neither. */
 async function exchange(removed: readonly Acceptor[], added: readonly Acceptor[]): Promise<void> {
-  // A wildcard and a specific address cannot share a port, so such a move needs a gap. It comes last.
+  // Bind a reused port last, after its old socket has closed. A wildcard and a specific address cannot share it.
   const ports = new Set(removed.map(boundSpec).flatMap((spec) => ('port' in spec ? spec.port : [])));
   const moved = added.filter(({ options }) => ports.has(options.port ?? 0));
   try {

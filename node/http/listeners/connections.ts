@@ -127,7 +127,7 @@ export class Connections {
       if (!connection.socket.destroyed) this.#begin(serve);
     };
     memory?.limit.reject();
-    // No later stage listens for errors yet.
+    // Ignore errors while the connection waits, because no later stage listens for them yet.
     connection.socket.on('error', () => undefined);
     connection.leave = this.#gate.wait({
       network: connection.client,
@@ -149,12 +149,13 @@ export class Connections {
 
   #cut({ limit }: Memory, lack: Lack, now: number): void {
     const ownBytes = this.#deps.memoryBytes ?? limit.max;
-    // Subtract recent cuts, which the measurement does not show yet, so that one lack is cut only once. A critical one is cut in full.
+    // Subtract what recent cuts have freed, which the measurement does not show yet, or one shortage would be cut
+    // twice. A critical shortage is cut in full.
     if (now >= this.#freed.at + FREEING_MS) this.#freed = { at: now, bytes: 0 };
     const ownLack = (lack.exhaustedBytes * ownBytes) / limit.max - this.#freed.bytes;
     const exhaustedBytes = Math.max(ownLack, lack.criticalBytes);
     if (exhaustedBytes <= 0) return;
-    // Spare those that wait, as long as possible: hundreds of them hold no more than a few others.
+    // Spare waiting connections until memory is critical: hundreds of them hold no more than a few served ones.
     const isWorthCutting = ({ leave }: Counted) => !leave || lack.criticalBytes > 0;
     const networks = [...this.#clients.values()].map((own) =>
       [...own].filter(isWorthCutting).map((connection) => {
@@ -193,7 +194,7 @@ export class Connections {
       .filter(([client, other]) => other.size + this.#shared.elsewhere(client) > size)
       .map(([, other]) => other);
     if (this.#closeIdle([...larger, own])) return true;
-    // Otherwise, a few networks could lock out all others with responses that they never read.
+    // Close a busy connection, or a few networks could lock out all others with responses that they never read.
     const largest = larger.reduce((a, b) => (b.size > a.size ? b : a), own);
     const newest = [...largest].at(-1);
     if (!newest || this.#deps.isFront(newest.socket.remoteAddress ?? '')) return false;

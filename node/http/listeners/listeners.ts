@@ -94,7 +94,7 @@ export class Listeners {
    */
   async apply(plan: ListenerPlan): Promise<ListenerSpec[]> {
     const previous = this.#handshake;
-    // A new listener may accept a connection before the others are bound.
+    // Set the handshake first, because a new listener may accept a connection before the others are bound.
     this.#handshake = plan.tls ? tlsHandshake(plan.tls, this.#handshakeDeps) : REFUSE;
     try {
       const bound = await this.#acceptors.replace(plan.listeners, plan.reusePort);
