@@ -26,7 +26,7 @@ export class PreparedResponse {
 
   /** Returns the head for HTTP/2, which `encode` builds once. */
   headerBlock(encode: (fields: readonly string[], status: number) => Uint8Array): Uint8Array {
-    // A part of Node's pool would keep the whole pool in memory.
+    // Copy the block, because a slice of Node's buffer pool would keep the whole pool in memory.
     this.#headerBlock ??= new Uint8Array(encode(this.fields, this.status));
     return this.#headerBlock;
   }

@@ -23,7 +23,7 @@ class WriteBuffers {
 
   release(buffer: Buffer): void {
     if (this.#spareBytes + buffer.length > SPARE_BYTES_MAX) {
-      // Otherwise, sizes that are no longer needed could occupy all the space.
+      // Drop all spare buffers, or sizes that are no longer needed could occupy all the space.
       this.#spare.clear();
       this.#spareBytes = 0;
     }
