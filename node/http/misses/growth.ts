@@ -79,11 +79,12 @@ export class Growth {
       const cost = isGrowing ? GROWING_COST : 1;
       const delayMs = bucket.delayMs(clock.monotonic(), cost);
       if (running && expiredTurns < EXPIRED_TURNS_MAX) expiredTurns += (await running) ? 0 : 1;
-      // For a growing file, the stored end would probably be wrong.
+      // Without budget for a check, serve the stored reply.
+      // A growing file waits, because its stored end is likely wrong.
       else if (delayMs > 0 && !isGrowing) return reply;
       else if (delayMs > 0) await sleep(clock, Math.ceil(delayMs));
       else {
-        // A network that is over its quota must not delay others while it has the turn.
+        // Wait for the quota before taking the turn, or a network that is over its quota would delay others.
         const pause = isCounted ? undefined : permit.beforeFetch();
         isCounted = true;
         if (pause) await pause;
@@ -103,7 +104,7 @@ export class Growth {
     const isSent = rangesToSend(request, fields, size, now).length > 0;
     const ranges = rangesOf(request, fields, Math.max(1, size), now);
     if (!ranges || (!isSent && ranges.length > 0)) return undefined;
-    // Many clients ask for a fixed number of bytes, and a crowd of them has only just got the file.
+    // Skip the check for a file that has only just arrived. Many clients ask for a fixed number of bytes past its end.
     return isSent && source.isCollapsed && !isGrowing ? undefined : size;
   }
 
@@ -128,7 +129,7 @@ export class Growth {
     if (size === known) return reply;
     checks.growsUntil = this.#context.deps.clock.monotonic() + GROWING_MS;
     this.#context.threads?.withhold(exchange.resolved.key16, checks.growsUntil);
-    // Without a successor, every further range past the end would be a miss.
+    // Keep the replica after a 416, which brings no successor. Otherwise each range past the end would be a miss.
     if (reply.status === 416) return reply;
     this.#context.partials.drop(exchange.resolved.key16);
     // If the write fails, the replica is still removed from memory.

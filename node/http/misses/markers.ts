@@ -107,12 +107,12 @@ export class MarkerKeeper {
       const own = isShareable ? selectorOf(request, keyed) : { variant: '', cookies: [] };
       const fingerprint = isShareable ? markerFingerprint({ ...response, length }, body) : '';
       this.#update(resolved, (marker = EMPTY) => {
-        // Without a use for cookies, a marker only shows that requests may lose their parameters.
+        // This entry would only permit stripping query parameters, which any existing entry does.
         if (!isShareable && marker.withheld.length > 0) return marker;
         const others = marker.withheld.filter((one) => one.fresh[1] > receivedAt && !holdsFor(own, one));
         return {
           ...marker,
-          // A substring would keep the whole head in memory.
+          // Copy the names, because a substring would keep the whole head in memory.
           names: structuredClone(keyed),
           withheld: [
             ...others.slice(1 - RESPONSES_MAX),
@@ -151,7 +151,7 @@ export class MarkerKeeper {
   /** Records that the response to a stripped request was useless. The URL then needs a match, even under `stripCookies`. */
   discarded(resolved: Resolved, { expected }: Stripped, why: Discarded): void {
     this.#update(resolved, (marker = EMPTY) => {
-      // A file that has matched before has probably just changed.
+      // Start over without a pause, because a file that has matched before has probably just changed.
       if (why === 'different' && marker.isMatched) return EMPTY;
       return expected && why !== 'inconclusive'
         ? this.#paused()

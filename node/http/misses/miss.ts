@@ -92,7 +92,7 @@ export function after(miss: Miss, retry: Retry): Miss {
     case 'unusable-replica':
       return { ...miss, askPeers: false, stale: retry.stale, ...(retry.needsOwn && { uncollapsed: true }) };
     case 'slow-body':
-      // A parent would let the request wait for the same body.
+      // Skip peers too, because a parent would make the request wait for the same slow body.
       return { ...miss, uncollapsed: true, askPeers: false, bodyLock: retry.lock };
     case 'discarded':
       return { ...miss, discarded: retry.discarded, stale: retry.stale, marker: retry.marker };

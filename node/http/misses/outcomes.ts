@@ -99,7 +99,7 @@ export class Outcomes {
     const found = await taken;
     const { fill, leader } = found ?? joined;
     const outcome = found && (fill.result ?? (await fill.outcome));
-    // A client that joins an endless stream would start in its past.
+    // Share a body that may be endless only if it ends soon. A client that joins a live stream would start in its past.
     const mayBeEndless = !leader && outcome?.kind === 'streaming' && outcome.end === 'doubtful';
     const isEndless =
       mayBeEndless &&
@@ -125,12 +125,13 @@ export class Outcomes {
     if (outcome.kind === 'discarded') {
       const discarded = stripped && (leader ? outcome.why : 'inconclusive');
       if (outcome.why === 'inconclusive') return { reason: 'discarded', discarded, stale: miss.stale };
-      // Only the client's own response can tell whether the stored one is still right for it.
+      // Forget the stale response: only the client's own request can show whether it is still right for that client.
       const marker = leader && stripped?.expected ? 'differed' : undefined;
       return { reason: 'discarded', discarded, stale: undefined, marker };
     }
     if (outcome.kind === 'uncacheable' && leader) return this.#ofUncacheable(miss, wanted, outcome);
-    // An origin may refuse background requests, and the response to another client's range says nothing of the file.
+    // Retry after an outcome that says nothing about this request: a cache failure, the response to another client's
+    // range, or that to a background request, which an origin may refuse.
     const isTelling = outcome.kind === 'failed' ? !isOfCache(outcome.error) : outcome.why !== 'partial';
     if (!isTelling || (!leader && fill.isOwnRequest)) return { reason: 'unrelated' };
     if (outcome.kind === 'uncacheable')
@@ -152,7 +153,7 @@ export class Outcomes {
     return {
       ...reply,
       fallback: async (error) => {
-        // The next attempt must not get the head whose body was at a failed peer.
+        // Withdraw the fill, or the next attempt would get the same head, whose body was at a failed peer.
         this.#fills.withdraw(joined.fill);
         return reply.fallback?.(error);
       },
@@ -178,19 +179,19 @@ export class Outcomes {
     const stale = isSelected && validity !== 'gone' ? { stored, validity } : undefined;
     const retry = { reason: 'unusable-replica', stale } as const;
     if (!stale) {
-      // The fill lasts until that replica is stored, and the next attempt must not join it again.
+      // Withdraw the fill, which lasts until the peer's replica is stored, or the next attempt would join it again.
       if (how === 'peer') this.#fills.withdraw(fill);
-      // Another response may have replaced the one that the origin has just confirmed for this request.
+      // Still serve what the origin has just confirmed for this request, if another response has merely replaced it.
       const isConfirmedForIt = isSelected && joined.leader && how !== 'peer';
       return isConfirmedForIt && !fill.invalidated && !index.purgedSince(fill.ticket, replica.tags)
         ? undefined
         : retry;
     }
-    // While purges may be missing, even a replica that the origin has just confirmed counts as stale.
+    // Accept a replica that the origin has just confirmed, although all count as stale while purges may be missing.
     const isConfirmed = validity === 'valid' || (how !== 'peer' && index.isTrusted(replica));
     if (!isConfirmed || (how === 'peer' && !stored.fresh(now))) return retry;
-    // A response without a lifetime may be personal, so a 304 holds only for the request that has got it. A client that
-    // demands a revalidation has not got one from a peer.
+    // Fetch alone if a peer's replica is not fresh enough for this client, or if another request got the 304 for a
+    // response without a lifetime, which may be personal.
     const needsOwn =
       how === 'peer' ? reuseOf(stale, request, now) !== 'fresh' : !joined.leader && stored.lifetimeMs === 0;
     return needsOwn ? { ...retry, needsOwn } : undefined;
@@ -203,7 +204,7 @@ export class Outcomes {
     const { request } = exchange;
     const reason = leader ? undefined : this.#whyNotShared(request, joined, streaming);
     if (reason) return { reason };
-    // The client leaves before the body, for which the fill was started.
+    // Keep the fill running, because a HEAD client leaves before the body, for which the fill was started.
     if (request.method === 'HEAD') fill.waiters.retain();
     const isFar = isAhead(request, streaming, streaming.isDownload ? SLICE_BYTES : AHEAD_MAX_BYTES);
     // Slice a download for a range that is far ahead. Download managers leave their first response early.
@@ -211,7 +212,7 @@ export class Outcomes {
       this.#fills.withdraw(fill);
       return { reason: 'unrelated' };
     }
-    // An origin that has ignored a range would do so again.
+    // Request a range that is far ahead separately, unless the origin has ignored one and would do so again.
     if (isFar && !(leader && wanted.ownRange) && !streaming.ignoresRanges) {
       const fetched = await sendRead(this.#context, exchange);
       if (!repeats(fetched.response, streaming)) {
@@ -264,14 +265,14 @@ export class Outcomes {
         const failure = error === undefined ? undefined : coded(error);
         if (failure && leader && !isOfCache(failure) && !(isDownload && body.length > 0))
           return failureReply(failure, pop, why);
-        // The request of another client has failed, or the bytes were discarded before this one could read them.
+        // Withdraw the fill and retry: another client's request has failed, or the bytes are no longer there.
         this.#fills.withdraw(fill);
         return undefined;
       },
       ended: (sent) => retainAfterRange(miss, joined, sent),
       size: () => length ?? body.length,
       content: (sent) => {
-        // After a range, the rest may take long to arrive.
+        // Offer the content only once all of it was sent. After a range, the rest may take long to arrive.
         const isRead = !sent || (sent.isComplete && sent.status === status) || sent.bytes === length;
         // Only the first client scans a body. It need not be the leader, which may be a child or may have left.
         if (!isRead || (fill.isScanned && formatOf(exchange.resolved.path, headers))) return undefined;
@@ -293,17 +294,17 @@ export class Outcomes {
     const now = this.#context.deps.demand.now();
     const head = { status: streaming.file ? 200 : status, headers };
     const lines = widenedFor({ status, offer: offerOf(variant), coding: codingOf(headers) }, request.lines);
-    // Unless Vary tells the requests apart, the next attempt would join the same fill.
+    // Fetch alone unless Vary tells the requests apart, or the next attempt would join the same fill.
     if (variantFor(lines, head) !== variant)
       return variantOf(names, lines) === commonVariant(variant) ? 'unshared' : 'unrelated';
     if (!isParticular(variant) && !mayServeCommon(lines, head, names)) return 'unshared';
-    // The tags of the response were unknown when this request joined, perhaps after a purge of one.
+    // Check the response's tags now. They were unknown when this request joined, perhaps after a purge of one.
     const isPurged =
       fill.ticket.ordinal < ordinal && this.#context.deps.index.purgedSince(fill.ticket, fill.tags);
     const isExpired = now - streaming.bornAt >= streaming.lifetimeMs;
     if (isPurged || !streaming.body.joinable || isExpired) {
       this.#fills.withdraw(fill);
-      // If a response has expired on its way, so will the next. Its waiters would be served one after the other.
+      // Fetch alone if the response expired in transit: so would the next, and waiters would be served one by one.
       return isExpired && !late ? 'unshared' : 'unrelated';
     }
     const isFresh = !late || reuseOf({ stored: streaming, validity: 'valid' }, request, now) === 'fresh';
@@ -346,7 +347,7 @@ export class Outcomes {
     }
     record.unsliced = undefined;
     if (extentOf(wanted) === 'head' && (response.status === 206 || response.status === 416)) {
-      // If the body fails, the range is requested again.
+      // Ignore a failure of the body, because the range is then requested again.
       const kept = this.#context.partials.keep(exchange, outcome).catch(() => undefined);
       return kept.then(() => this.#withoutSlices(miss));
     }
@@ -384,7 +385,7 @@ export class Outcomes {
     failure: PresageError | number,
   ): Reply | undefined {
     if (lacksSlices) return undefined;
-    // A purge, or a response from a peer, may have arrived during the failed request.
+    // Look up again, because a purge or a peer's response may have arrived during the failed request.
     const held = heldAfterFailure(this.#context, resolved, request.lines, stale?.stored);
     const [code, stated] =
       typeof failure === 'number'

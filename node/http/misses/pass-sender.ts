@@ -100,7 +100,7 @@ export class PassSender {
       !miss.isBackground &&
       (request.range !== undefined || (request.conditional && !sent.stripped));
     const hasChanged = fills.watchChanges(resolved.key16);
-    // Once a fill has the response, other clients may need it.
+    // Use a separate signal, so that the fetch can outlive this client once a fill shares its response with others.
     const signal = new Cancellation();
     const cancel = () => signal.abort(ABANDONED);
     permit.signal.addEventListener('abort', cancel);
@@ -148,7 +148,7 @@ export class PassSender {
     const { response } = received;
     let fetched = received;
     fills.pauses.observe(resolved, sent.lines, response);
-    // A second request would carry the session that has just ended.
+    // Pass a renewed session on to the client. Repeating the request would send the session that has just ended.
     const isRenewing = renewsSession(sent, response.headers, miss.exchange.request.removedCookies);
     const other = isFailure(response.status)
       ? outcomes.staleAfter(miss, response.status)
@@ -245,11 +245,12 @@ export class PassSender {
     const { exchange } = miss;
     const { request, resolved } = exchange;
     const { status, sentStatus: originStatus = status, length = 0 } = fetched.response;
-    // A file that is missing for everyone proves nothing about cookies, and any client could name three of those.
+    // Record the refusal only if the cookies brought success.
+    // A file that is missing for all clients proves nothing, and any client could name three of those.
     if (miss.discarded === 'refused' && (status < 300 || status === 304)) markers.refused(resolved);
     const policy = this.#context.policyOfWhole(resolved, fetched.response);
     const why = whyNotCrossing(request, sent, status, policy);
-    // A file that is or must be stored in slices gets them from stripped requests.
+    // Adopt no file that is or must be sliced, because its slices come only from stripped requests.
     const isSliced =
       request.lane === 'personal' &&
       (miss.lacksSlices || miss.stale?.stored.file || length > this.#context.options.maxObjectBytes);
@@ -305,7 +306,7 @@ export class PassSender {
     if (status !== 304) fills.cacheability.explain(resolved.key16, why);
     if (isSolitary) return response;
     if (status === 304) {
-      // Returning visitors send conditions, and would otherwise never renew an expired response.
+      // Renew the marker on a 304 too, or returning visitors, who send conditions, would never renew the response.
       const length = (stored?.file ?? stored?.replica)?.size;
       const isSame =
         isWithheld(why) &&
@@ -327,7 +328,7 @@ export class PassSender {
     const { exchange } = pass.miss;
     const { resolved } = exchange;
     fills.noteVary(resolved.key16, policy.names);
-    // The end of a live stream is not worth waiting for.
+    // Make other requests wait for the marker, unless the body may be a live stream that never ends.
     pass.isMarking = endOf(resolved, fetched.response, policy) !== 'doubtful';
     return markers.leave(exchange, fetched, policy, (length) => {
       pass.leave(length === undefined ? 'nothing' : 'again');
@@ -335,7 +336,7 @@ export class PassSender {
         return fills.cacheability.notReusable(resolved, pass.group, fetched.response.status);
       fills.cacheability.reusable(resolved, pass.group);
       const copy = copyAfterMarker(this.#context, resolved, length);
-      // Peers count their failures, and the marker serves the next client.
+      // Ignore a failed copy: the peer path counts it, and the marker still serves the next client.
       if (copy) fills.complete(copy).catch(ignore);
     });
   }

@@ -22,7 +22,7 @@ export function copyAfterMarker(
   length: number,
 ): FillRequest | undefined {
   const isWanted = options.makesBackgroundRequests && length <= CHUNK_BYTES && !resolved.signed;
-  // If a stored variant has not served this client, each of its requests would copy that again.
+  // Copy nothing if a variant is stored. It has not served this client, whose every request would copy it again.
   if (!isWanted || deps.index.has(resolved.key16) || !deps.cluster?.peers.isHeld?.(resolved.key16, length))
     return undefined;
   const outgoing = { ...backgroundRequest(options, resolved.site, resolved, []), uncollapsed: true };

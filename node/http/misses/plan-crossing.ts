@@ -32,7 +32,8 @@ export function planCrossing(
     ? request.mustRestore && request.removedCookies.length > 0
     : request.cookies.length > 0 && hasUnkeyedCookies(request, []);
   if (!losesCookies && (stored || !request.mustRestore)) return 'reduced';
-  // Without its cookies, the request would be in the anonymous lane. A 404 without a lifetime leaves the lock on.
+  // Do not strip if the URL is uncacheable for this group or for anonymous requests, which a stripped one would join.
+  // Test `whyUncacheable` too, because a 404 without a lifetime leaves collapsing on.
   const isUnshareable =
     isUnlocked(record, collapseGroupOf(request)) ||
     isUnlocked(record, '') ||

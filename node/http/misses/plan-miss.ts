@@ -60,14 +60,14 @@ export function planMiss(request: MissedRequest, record: UrlRecord, now: number)
       isNarrowed: true,
     };
   }
-  // Conditions are removed only to get a response for the store. A poll may use them as its position.
+  // Remove conditions only to get a response for the store, because a poll may use them as its position.
   const isForStore = isStripped || !isUnlocked(record, '');
   return isConditional && !isForStore ? { ...whole, collapses: false, isNarrowed: true } : whole;
 }
 
 function mayAskPeers(request: MissedRequest, record: UrlRecord, now: number): boolean {
   if (request.needsOwn || request.hasAskedPeers || request.stale) return false;
-  // Their replicas would be older than what this PoP has just seen.
+  // Skip peers if the URL has just proved uncacheable or growing, because their replicas would be older.
   return (
     !growingSizeOf(record, now) && !isPassed(record, '', now) && !isPassed(record, request.unknownPart, now)
   );

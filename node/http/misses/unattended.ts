@@ -16,11 +16,11 @@ export async function unattended(
   try {
     const reply = await work({ ...exchange, interim: () => undefined, permit });
     if (!reply || isRetry(reply)) return;
-    // A marker may need the whole body, and the store does.
+    // Read the body in place of the client, because the store needs all of it, and a marker may too.
     if (reply.body.isPassed) await startOf(bytesOf(reply.body.read()), MEASURED_MAX + 1);
     else if (reply.source.isStored) for await (const _ of reply.body.read());
   } catch {
-    // The next request tries again.
+    // Ignore the failure, because the next request tries again.
   } finally {
     signal.abort(ABANDONED);
   }
