@@ -63,7 +63,7 @@ export class Authorizer {
     const plain = refused ? undefined : canonicalFormOf(exchange, own);
     const other = refused ?? (plain && (await this.#ask(exchange, plain, heads)));
     if (!other) return undefined;
-    // This is not the response to the client's request. For example, it lacks the body of an error.
+    // Send the client's own request instead. The response to the check may differ, as by lacking an error's body.
     discard(other);
     return passedReply(context, exchange, (await askOrigin(context, exchange, whole)).response, SOURCE);
   }
@@ -78,7 +78,7 @@ export class Authorizer {
     const { request, resolved } = exchange;
     const count = (result: string) =>
       metrics.count('origin_authorizations_total', { site: resolved.site.id, result });
-    // Any header may be a credential.
+    // Key the decision by all headers, because any of them may be a credential.
     const key = hash(
       'sha256',
       JSON.stringify([resolved.key, authRequest.method, authRequest.path, authRequest.headers]),
@@ -116,7 +116,7 @@ function canonicalFormOf(
 
 /** Returns the smallest request for which the client's credentials are valid. */
 function authRequestFor({ request, resolved }: Exchange, whole: OriginRequest): OriginRequest {
-  // A redirect may lead to a login page, whose success proves nothing.
+  // Follow no redirects, which may lead to a login page whose 200 proves nothing.
   const settings = { ...resolved.effectiveRules.settings, follow: [] };
   const outgoing = { ...whole, settings, interim: undefined };
   if (request.signsNarrowing) return outgoing;

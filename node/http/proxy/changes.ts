@@ -68,7 +68,8 @@ export function changesOf(resolver: Resolver, requested: ResolvedRequest, respon
     };
     add(resource, effect);
     if (resource.isAmbiguous) for (const path of readingsOf(resource.path)) add(onHost(path), effect);
-    // The query of an upload has its signature or its options. That of another POST often selects the action.
+    // Also purge the URL without an upload's query (a signature or options).
+    // That of a plain POST often names an action.
     if (resource.hasQuery && (method !== 'POST' || resource.signed))
       add(onHost(withoutQuery(resource.path)), effect);
   };

@@ -77,7 +77,7 @@ export class Upload {
   /** Sends a request with this body. Throws `HTTP_BODY_LIMIT` or `ORIGIN_*`. */
   async send(request: OriginRequest): Promise<OriginResponse> {
     const { origin, clock } = this.#context.deps;
-    // A refusal without the body would end the connections that a sign-in needs.
+    // Ask for the body at once in a sign-in. A refusal without it would close the connections that the sign-in needs.
     if (request.signIn) this.#continue();
     const headers = [...request.headers];
     const [length] = this.#exchange.request.lines('content-length');
@@ -88,7 +88,7 @@ export class Upload {
       status === 100 ? this.#continue() : this.#exchange.interim(status, fields);
     try {
       const response = await origin.fetch({ ...request, headers, interim, body: this.#body });
-      // The origin may read the body while it responds.
+      // Ask for the body after an early success, because the origin may read it while it responds.
       if (response.status < 300) this.#continue();
       return response;
     } catch (error) {
@@ -105,7 +105,7 @@ export class Upload {
 
   #received(bytes: number): void {
     const { limits, deps } = this.#context;
-    // After a refusal, Node would otherwise reset the connection of a client that has not waited.
+    // Send 100 even if the client has not waited for it, or Node would reset the connection after a refusal.
     this.#continue();
     this.#bytes += bytes;
     limits.progress.record(Math.round(deps.clock.monotonic() - this.#progress.at));
