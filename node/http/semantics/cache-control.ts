@@ -103,7 +103,7 @@ function targetedMembers(lines: readonly string[]): string[] | undefined {
     else if (typeof value === 'string' && (name === 'private' || name === 'no-cache'))
       members.push(`${name}="${value.replace(/["\\]/g, '')}"`);
   }
-  // A dictionary keeps only the last of repeated members, which would hide a conflict of lifetimes.
+  // Parse the raw lines too. A dictionary keeps only the last of repeated members, which hides conflicting lifetimes.
   return directivesIn(lines.join(', ')).unqualified('no-cache') ? [...members, 'no-cache'] : members;
 }
 
@@ -114,6 +114,6 @@ function surrogateMembers(lines: readonly string[]): string[] | undefined {
     const [, flag, duration] = SURROGATE.exec(member) ?? [];
     return flag ?? duration ?? [];
   });
-  // Without a lifetime or a prohibition, it must not cancel `Cache-Control: no-store`.
+  // Ignore a header with only `stale-*` directives, or it would cancel `Cache-Control: no-store`.
   return members.some((member) => !/^stale-/i.test(member)) ? members : undefined;
 }

@@ -147,15 +147,15 @@ export function cachePolicyOf(response: ResponseHead, given: PolicySettings, now
   const isOfRequest = status >= 400 && !MISSING.has(status) && !isServerError(status);
   const stated = staleLimits(directives, ignoresLifetime);
   const isUsableStale = stated.whileRevalidate > 0 || (stated.ifError ?? 0) > 0;
-  // A validator alone is no permission, because two people's responses may have the same one.
+  // A validator alone does not permit storing, because two people's responses may have the same one.
   const isKept = hasValidator(headers) ? hasLifetime || ofRule === 0 : hasLifetime && lifetimeMs > 0;
   let refusal = prohibitionOf(response, ignore.includes('no-store') ? Directives.NONE : directives);
   if (isOfRequest && ofRule === undefined) refusal ??= 'status';
   if (names === '*') refusal ??= 'vary';
   if (isSession && !sharesSession) refusal ??= 'set-cookie';
-  // A slice lives as long as the head of its file.
+  // A slice needs no lifetime of its own, because it lives as long as the head of its file.
   if (!isKept && !isUsableStale && !sliceOf(rule.key ?? '')) refusal ??= 'freshness';
-  // Without a lifetime, each use must be revalidated.
+  // Apply the rule's stale-while-revalidate only with a lifetime. Without one, each use must be revalidated.
   const graceMs = hasLifetime && !isFailure(status) ? rule.staleWhileRevalidate : undefined;
   const limits = staleLimits(directives, ignoresLifetime, rule.staleIfError, graceMs);
   return {
@@ -182,7 +182,7 @@ function longestLifetime(
   if (isRemoved(headers) || (isFailure(status) && !isRuled))
     return Math.min(FALLBACK_MS, maxLifetime ?? FALLBACK_MS);
   if (maxLifetime === undefined) return Number.POSITIVE_INFINITY;
-  // It counts from the fetch. Otherwise nothing from another cache would ever be fresh.
+  // Add Age, so that `maxLifetime` counts from the fetch. Otherwise nothing from another cache would ever be fresh.
   return isRuled || maxLifetime === 0 ? maxLifetime : maxLifetime + 1000 * ageValue(headers);
 }
 

@@ -12,7 +12,7 @@ const URL_ORIGIN = /^[a-z][a-z\d+.-]*:\/\/[^/?#@]+(?=[/?#]|$)/i;
 const LINE = /^([a-z\d.-]+): ([ -~]+)$/;
 
 function repeatedValue(name: string, value: string): string {
-  // The path and query of a page may identify its reader.
+  // Keep only the origin of Referer, because the path and query of a page may identify its reader.
   if (name === 'referer') return URL_ORIGIN.exec(value)?.[0].concat('/') ?? '';
   return name === 'user-agent' ? value.replace(OWN_SUFFIX, '') : value;
 }

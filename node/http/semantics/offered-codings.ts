@@ -61,7 +61,7 @@ export function widenedFor(response: CodedResponse, lines: RequestLines): Reques
   const own = canonicalEncodings(lines('accept-encoding'));
   if (own === offer) return lines;
   if (!offer.includes(own)) return lines;
-  // A redirect may lead to a compressed file.
+  // Do not share a redirect across offers, because it may lead to a compressed file.
   if (status >= 300 && status < 400) return lines;
   return coding === own || coding === 'identity' ? withOffer(lines, offer) : lines;
 }

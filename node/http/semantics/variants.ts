@@ -79,7 +79,7 @@ export function variantFor(
   const hidden = personal.map(nameOf);
   const unkeyed = personal.filter((line) => !names.includes(nameOf(line)));
   const values = [variantOf(names, lines), ...unkeyed, ...lines(FACTS.token), ...mismatches];
-  // Without the key, a reader of the disk could try passwords against the hash.
+  // Use an HMAC, or a reader of the disk could try passwords against the hash.
   const particular = hashedOnce(lines, values, () =>
     particularPart(
       createHmac('sha256', lines(FACTS.secret).join())
@@ -184,7 +184,7 @@ export function withImpliedVary(
 
 /** Adds the headers that `key` of a rule names to Vary. */
 export function withRuledVary({ status, headers }: ResponseHead, key: Settings['key']): Fields {
-  // A 304 without Vary keeps the stored Vary, which may name more.
+  // Add nothing to a 304 without Vary, so that the stored Vary, which may name more, stays.
   if (!key || (status === 304 && firstOf(headers, 'vary') === undefined)) return headers;
   const stated = keyedNames({ headers });
   const names = [...(key.headers ?? []), ...(key.cookies?.length ? ['cookie'] : [])];
@@ -215,10 +215,10 @@ function mismatchesOf(
   { status, headers }: ResponseHead,
   keyed: readonly string[],
 ): string[] {
-  // An origin may redirect to its own spelling of the URL.
+  // Tie a redirect or error to the request's spelling of the URL, because an origin may redirect to its own.
   const mismatches = status >= 300 ? [...lines(FACTS.spelling)] : [];
   for (const origin of keyed.includes('origin') ? [] : lines(FACTS.crossOrigin)) {
-    // Many origins, such as S3, mention CORS only to requests with Origin.
+    // Missing CORS headers are a mismatch too. Many origins, such as S3, send them only to requests with Origin.
     const allowed = firstOf(headers, 'access-control-allow-origin');
     if (allowed !== '*' && allowed !== origin) mismatches.push(`origin: ${origin}`);
   }

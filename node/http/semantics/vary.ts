@@ -109,7 +109,7 @@ function canonicalValue(name: string, lines: readonly string[]): string {
   if (name === 'accept-encoding') return canonicalEncodings(lines);
   const members = fewMembersOf(lines);
   if (!members) return lines.join(',');
-  // Docker lists its types in random order. Other servers than registries may prefer the first type.
+  // Sort only manifest types, which Docker lists in random order. Other servers may prefer the first type.
   if (name === 'accept' && members.some((type) => MANIFEST_TYPE.test(type))) return members.sort().join(',');
   if (name !== 'accept-language' && name !== 'accept-charset') return members.join(',');
   return members
