@@ -157,7 +157,7 @@ function selects({ filter, shown }: TailOrder, { site, method, url, served, wait
     method === (filter.method ?? method) &&
     (filter.cache === null || filter.cache === served.source.kind) &&
     (shown?.has(site) ?? true) &&
-    // The first test saves time. Without the second, a filter could guess a credential letter by letter.
+    // Test the raw URL first for speed, then the redacted one, or a filter could guess a credential letter by letter.
     (match === '' || ((url.includes(match) || match.includes(OMITTED)) && shownUrl(url).includes(match)))
   );
 }
