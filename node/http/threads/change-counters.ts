@@ -109,7 +109,7 @@ export class ChangeCounters {
       if (counter >= SCOPES.start) digest = mix32(digest ^ counter);
       if (counter < RESOURCES.start) sum += Atomics.load(this.#counts, counter);
     }
-    // With an addition, no later count can give the same seal.
+    // Add the counts instead of mixing them in, so that a later purge cannot yield the same seal.
     return 1 + ((digest + sum) % SEAL_MAX);
   }
 

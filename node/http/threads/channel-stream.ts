@@ -15,7 +15,7 @@ export class ChannelStream extends Duplex {
     this.channel = channel;
     this.#link = link;
     link.channels.set(channel, (frame) => this.#receive(frame));
-    // The only error is a write after the end, and `close` follows it.
+    // Ignore errors: the only one is a write after the end, and `close` follows it.
     this.on('error', () => undefined);
   }
 
@@ -72,7 +72,7 @@ export class ChannelStream extends Duplex {
         return;
       case 'close':
         this.#link.channels.delete(this.channel);
-        // The other end counts the buffered bytes as delivered. Reading emits them to a paused destination.
+        // Flush the buffered bytes, which the other end counts as delivered. `read` emits them even while paused.
         while (this.read() !== null);
         this.destroy();
     }

@@ -68,7 +68,7 @@ export class CopySender {
       const bytes = small(edge.encodings.get(replica, coding));
       if (bytes) encoded[coding] = bytes;
     }
-    // The hit was a 304.
+    // Send no copy if no body is in memory, as after a hit that was a 304.
     if (!body && Object.keys(encoded).length === 0) return;
     const plain = {
       ...plainReplica(replica),

@@ -44,7 +44,8 @@ export class Publisher {
     const { context, changes, invalidations } = this.#deps;
     const { index, clock } = context.deps;
     if (clock.monotonic() < (this.#withheldUntil.get(replica.key16) ?? 0)) return undefined;
-    // A newer variant with another Vary could match the same requests. The thread would not know of it.
+    // Give threads no copy if a newer variant with another Vary could match the same requests.
+    // They would not know of it.
     const isShadowed = (variants ?? index.get(replica.key16)).some(
       (other) =>
         other.receivedAt > replica.receivedAt && String(context.stored(other).names) !== String(names),
@@ -73,7 +74,7 @@ export class Publisher {
     const { context, changes } = this.#deps;
     const before = changes.snapshot([], key16);
     const variants = await context.deps.index.load(key16, true);
-    // A replica that has not stayed in memory would not know of a newer version.
+    // Seal only if nothing changed during the load. A replica that has left memory would not show a newer version.
     if (changes.isCurrent(before))
       for (const replica of variants) this.#seal(context.stored(replica), variants);
   }
@@ -85,9 +86,9 @@ export class Publisher {
     const { key16 } = resolved;
     const isPersonal =
       kind === 'pass' && why === 'uri-miss' && (detail === 'private' || detail === 'no-store');
-    // A client must not be able to keep a resource from the cache with its own headers.
+    // Ignore requests with directives or Authorization, or a client could keep a resource from the cache with them.
     if (!isPersonal || !request.directives.empty || request.hasAuthorization) return;
-    // Only the main thread paces large downloads.
+    // Leave large downloads to the main thread, because only it paces them.
     if (bytes > PIECE_BYTES || this.#mixed.has(key16) || context.deps.index.get(key16).length > 0) return;
     passed.add(key16, request.lane, context.deps.clock.now() + PASSED_MS);
   };

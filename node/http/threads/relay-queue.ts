@@ -26,7 +26,8 @@ export class RelayQueue {
     this.#clock = clock;
     this.#relay = relay;
     this.#fetches = fetches;
-    // Let a few fetches in however long that queue is. Otherwise, requests that only seemed cached could keep it shut.
+    // Admit a few fetches even while the main thread's queue is long.
+    // Requests that only seemed cached could otherwise keep this gate shut.
     const isDue = (kind: Kind) => clock.monotonic() - this.#enteredAt[kind] >= threads * SPARING_MS;
     this.#gate = new Gate(clock, {
       isOpen: (kind) => this.#hasRoom || (relay.backlog < QUEUED_MAX && (kind === 'cached' || isDue(kind))),

@@ -48,7 +48,7 @@ export class Relay {
   forward(message: HttpRequest, response: HttpResponse, begun?: BegunFile): void {
     if (response.destroyed || message.socket.destroyed) return;
     const verdict = message.received as AdmissionVerdict | undefined;
-    // The main thread admits the request again, and counts it then.
+    // Release the limits, because the main thread admits the request again and counts it then.
     if (verdict?.kind === 'admitted' && !begun) verdict.request.limits?.release();
     this.#send({ message, response, connection: this.#connectionOf(message) }, begun);
   }
@@ -114,7 +114,7 @@ export class Relay {
     this.#link.send(['request', channel, request]);
     if (request.isQueued) response.once('drain', () => this.#link.send(['drain', channel]));
     if (!upgrade) return;
-    // Until the main thread writes its 101, a connection that may stay open could carry another request.
+    // Pipe a keep-alive connection only after the main thread's 101. Until then, it could carry another request.
     if (response.shouldKeepAlive) this.#pipeOnceSwitched(relayed);
     else message.socket.pipe(connection);
   }
@@ -167,7 +167,7 @@ export class Relay {
         return;
       case 'close':
         this.#link.channels.delete(channel);
-        // Node writes at the end of the tick, and the client should get the bytes before the abort.
+        // Destroy after this tick, at whose end Node writes, so that the client gets the bytes before the abort.
         setImmediate(() => response.destroy());
     }
   }

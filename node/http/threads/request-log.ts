@@ -103,7 +103,7 @@ export class RequestLog {
     const sampled = weight > 0 ? weight * this.#headSampler.weigh(now) : 0;
     const rule = action?.rule.name;
     const sums = weight > 0 || this.#keepsHeads ? undefined : this.#sumsOf(resolved);
-    // Durations of another order of magnitude belong to another bucket of the histogram.
+    // Sum only durations of one order of magnitude, because others belong to another bucket of the histogram.
     const labels = sums ? `${resolved.site.id} ${kind} ${status} ${Math.clz32(durationMs)} ${rule}` : '';
     const sum = sums?.get(labels);
     if (sum) {
@@ -143,7 +143,7 @@ export class RequestLog {
     };
     this.#rows.push(row);
     sums?.set(labels, row);
-    // Even without `head`, a substring keeps the whole request in memory.
+    // Count the headers even if `head` is not kept, because a substring keeps the whole request in memory.
     this.#length += target.length + totalLength(request.head.rawHeaders);
   };
 
@@ -231,7 +231,7 @@ export class RequestLogReplay {
     const { deps } = this.#edge.context;
     const site = deps.site(hostName);
     const { region, prefixHash: clientPrefixHash } = this.#edge.clients.ofAddress(address);
-    // The request for the file counts all bytes.
+    // Report 0 bytes for the slice, because the request for its file counts them all.
     if (site)
       deps.observeSlice?.({ ...slice, site, region, clientPrefixHash, bytes: 0, at: deps.demand.now() });
   }
@@ -240,7 +240,8 @@ export class RequestLogReplay {
     const { context } = this.#edge;
     const { index, clock } = context.deps;
     const find = () => index.get(key16).find((held) => held.variant === variant);
-    // Only a replica in this memory is refreshed before it expires, and scanned for parts. From the page cache, it loads at once.
+    // Load the replica, because only one in the main thread's memory is refreshed early and scanned for parts.
+    // From the page cache, it loads at once.
     if (!find() && (isFirstUse || this.#loads.take(clock.monotonic()))) void index.load(key16);
     const replica = find();
     if (!replica) return undefined;

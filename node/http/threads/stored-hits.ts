@@ -146,7 +146,7 @@ export class StoredHits {
     const { site, signed, effectiveRules } = resolved;
     const ranges = rangesToSend(request, head.fields, file.size, this.#deps.context.deps.clock.now());
     const { start, end } = ranges[0] ?? { start: 0, end: 0 };
-    // Such a request could not fetch a missing slice later.
+    // All slices must be stored for a request that could not fetch a missing one later.
     const needsAll =
       signed || needsClient(effectiveRules.settings) || request.directives.has('only-if-cached');
     if (ranges.length > 1 || (needsAll && end - start > CHECKED_BYTES)) return undefined;
@@ -195,7 +195,7 @@ export class StoredHits {
     try {
       for (const { key16, index } of slicesOf(site, file, range)) {
         const slice = await this.#slice(site, key16);
-        // The site may have moved to an origin that has the same validator for another file.
+        // Refuse a newer slice: the site may have moved to an origin with the same validator for another file.
         if (slice && slice.requestedAt > begunAt) throw new PresageError('CONTENT_FENCED');
         if (slice) this.#deps.log.addSlice(admitted, slice, head.isReusable);
         yield* partOf(slice && this.#bodyOf(slice), rangeOfSlice({ file, index }));

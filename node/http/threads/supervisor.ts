@@ -130,7 +130,7 @@ export class ThreadSupervisor {
     this.#totals.restarts += 1;
     try {
       await this.apply(this.#plan);
-      // `apply` also returns if the thread has died.
+      // Call the thread to prove that it runs, because `apply` also returns if it has died.
       await thread.remote.unfinished();
       this.#isRunning = true;
     } catch (error) {
@@ -173,7 +173,7 @@ export class ThreadSupervisor {
   #count(report: WorkerReport): void {
     const { edge } = this.#deps;
     const totals = this.#totals;
-    // The table of connections has the current number for all threads.
+    // Drop this thread's count of connections, because the shared table has the current total of all threads.
     const uses = new Map([...report.uses].filter(([limit]) => limit !== 'http.connections'));
     publishReport({ ...report, uses }, edge.context.deps.metrics, edge.context.deps.log);
     totals.relayed += report.relayed;

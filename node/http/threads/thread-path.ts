@@ -92,7 +92,7 @@ function relayInTurn(parts: ThreadParts, channel: ClientChannel, mayRetry = fals
     kind: admitted ? kindInThread(parts, admitted) : 'cached',
     response,
     enter(hasWaited) {
-      // While a miss waits, the crowd that it belongs to may fill the cache. But the rules may change too.
+      // Look again after a wait, because other requests may have filled the cache, unless the rules have changed.
       const retries = mayRetry && hasWaited && admitted && resolver.isCurrent(admitted.resolved);
       if (!retries || !servesItself(parts, channel)) relay.forward(message, response);
     },
@@ -150,7 +150,7 @@ function choose(
       : undefined;
   }
   if (picker.hasTaken(admitted) || hasBody(message)) return undefined;
-  // A hit needs no connection to the origin, but pipelined ones must not pile up.
+  // Ignore the limit of origin connections, which a hit does not need, unless pipelined hits could pile up.
   return hits?.mayHave(resolved.key16) && hasRoom(response.isQueued ? undefined : Number.POSITIVE_INFINITY)
     ? (exchange) => serveHit(parts, hits, exchange)
     : undefined;
@@ -164,12 +164,12 @@ async function serveHit(parts: ThreadParts, hits: StoredHits, exchange: OpenExch
   if (response.destroyed) return;
   if (!stored || !resolver.isCurrent(resolved) || picker.takes(exchange, stored, startedAt))
     return relayInTurn(parts, exchange);
-  // Only the main thread knows which PoP has room.
+  // Relay a request that should overflow, because only the main thread knows which PoP has room.
   if (overflowingBytes(context, exchange, reply) > 0) return relayInTurn(parts, exchange);
   const release =
     stored.file && isLongRead(exchange.request, stored.file) ? relay.retain(stored.file.key) : undefined;
   const sent = await delivery.send(reply, exchange, exchange);
-  // After a handover, the main thread needs the slices too.
+  // Retain the slices until the response closes if the main thread takes over, because it needs them too.
   if (release && 'failure' in sent && !response.destroyed) response.once('close', release);
   else release?.();
   if ('failure' in sent) {

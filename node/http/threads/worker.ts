@@ -128,11 +128,11 @@ export class HttpWorker {
     const tap = new RequestTap(this.#tapped, clock, 1 / data.connections.rows.length);
     const requests = new RequestLog(data.keepsHeads, clock, sampler, tap);
     const resolver = new Resolver(context.deps);
-    // The main thread measures the use of the limits that all threads share.
+    // Track no limits here, because the main thread measures the use of those that all threads share.
     const counts = { ...metrics, track: () => undefined };
     const limits = { head: declareLimit(counts, 'request.head', { max: HEADER_BYTES_MAX }) };
     const { totalBytes } = data;
-    // A flood can keep the main thread from running, so each thread measures for itself.
+    // Measure memory in each thread, because a flood can keep the main thread from running.
     const memory =
       totalBytes === undefined ? undefined : new MemoryMonitor(totalBytes, { clock, metrics: counts });
     const deps = { clock, metrics: counts, demand: context.deps.demand, ...(memory && { memory }) };
@@ -159,7 +159,7 @@ export class HttpWorker {
     const parts: ThreadParts = {
       context,
       resolver,
-      // Probes are relayed.
+      // `whyNotReady` is a placeholder, because health probes are relayed to the main thread.
       admission: new Admission(options, {
         clock,
         clients,
@@ -300,7 +300,7 @@ function hitContext(
       index: {
         get: (key16) => copies.get(key16),
         validity: (replica) => copies.validity(replica),
-        // `RequestLogReplay` counts the uses.
+        // Do nothing, because `RequestLogReplay` counts the uses in the main thread.
         touch: () => undefined,
       },
     },
