@@ -44,7 +44,7 @@ export class Certificates {
   /** The pairs must be valid. If certificates share a name, the first one wins. */
   constructor(tls: EdgeTls) {
     for (const pair of [tls, ...(tls.others ?? [])]) {
-      // Creating thousands of contexts at once would stall all connections during a reload.
+      // Create each context on first use. Thousands at once would stall all connections during a reload.
       let created: SecureContext | undefined;
       const context = () => (created ??= createSecureContext(contextOptions(pair)));
       for (const name of pair.names ?? namesOf(pair.certificate)) {

@@ -41,7 +41,7 @@ export function inspectChain(
     isEarly = notBefore > now + CLOCK_TOLERANCE_MS;
     if (!(notBefore >= 0 && !isEarly && notAfter > now))
       throw new Error(`it is valid from ${leaf.validFrom} to ${leaf.validTo}`);
-    // Otherwise, the error would be thrown in the handshake of a client.
+    // Create a context as a test, or a bad pair would throw only in the handshake of a client.
     createSecureContext(contextOptions(pair));
     return { id: hash('sha256', leaf.raw), notBefore, notAfter };
   } catch (error) {

@@ -16,7 +16,7 @@ export function httpChallenges({ texts, sites, clock, audience }: Deps) {
   return (hostName: string, token: string): string | undefined =>
     texts.named(httpChallengeName(hostName, token)).find(({ issuer, body }) => {
       const site = sites.ofHost(hostName);
-      // A PoP outside `allow` could otherwise order a key of its own. A new site may still be unknown here.
+      // Require an issuer in `allow`, or any PoP could get a certificate for the site. A new site may be unknown here.
       return body.expiresAt > clock.now() && (!site || audience.allows(site, issuer));
     })?.body.value;
 }

@@ -52,7 +52,7 @@ export async function logIn(
         )
       : await session.post(newAccount, { key }, fields);
   const signer = { key, account: locationOf(found) };
-  // Let's Encrypt stores no addresses, and returns none.
+  // Assume that the contact is current if none is returned, because Let's Encrypt stores no addresses.
   const stored = parsed(found, accountSchema).contact ?? contact;
   if (String(stored) !== String(contact)) await session.post(signer.account, signer, { contact });
   return { session, signer };
@@ -85,7 +85,7 @@ async function findOrBind(
 
 function accountKey(popKey: KeyObject, directory: string): KeyObject {
   const secret = derivedSecret(popKey, `presage/acme-account/1 ${hash('sha256', directory)}`);
-  // The number must be less than the order of the curve.
+  // Clear the top bit, because the private key must be less than the order of the curve.
   secret.writeUInt8(secret.readUInt8() & 0x7f);
   const curve = createECDH('prime256v1');
   curve.setPrivateKey(secret);

@@ -269,7 +269,7 @@ export class AcmeClient implements Authority {
           `${url} is still ${found.status} after ${PROCESSING_MS / 1000} s`,
         );
       const delayMs = Math.min(Math.max(retryAfterMs(response) ?? 0, pauseMs), LAST_POLL_MS);
-      // After an abort, the next request throws.
+      // Ignore an abort here, because the next request throws it.
       await sleep(delayMs, undefined, { signal: this.#deps.signal }).catch(() => undefined);
     }
   }
@@ -285,7 +285,7 @@ async function createOrder(
   try {
     return await session.post(newOrder, signer, { identifiers, ...(id && { replaces: id }) });
   } catch (error) {
-    // The authority refuses `replaces` if another order has used it, or if no name has stayed.
+    // Retry without `replaces`, which the authority refuses if another order has used it or no name has stayed.
     if (!id || codeOf(error) !== 'ACME_REFUSED') throw error;
     return session.post(newOrder, signer, { identifiers });
   }

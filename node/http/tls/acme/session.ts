@@ -112,7 +112,7 @@ export async function repeating<T>(signal: AbortSignal, step: () => Promise<T>):
     } catch (error) {
       const delayMs = Math.max(pauseMs, Number(coded(error).data.retryAfterMs ?? 0));
       if (!isPassing(error) || delayMs > PAUSE_MAX_MS) throw error;
-      // After an abort, the next request throws.
+      // Ignore an abort here, because the next request throws it.
       await sleep(delayMs, undefined, { signal }).catch(() => undefined);
     }
   }

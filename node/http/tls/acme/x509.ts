@@ -20,7 +20,7 @@ export async function createRequest(names: readonly string[]): Promise<{ key: st
     // Without a subject, the extension must be critical (RFC 5280 §4.2.1.6).
     extensions: [new SubjectAlternativeNameExtension(alternatives, true)],
   };
-  // libp2p replaces the library's default by another implementation, which refuses Node's keys.
+  // Pass Node's `webcrypto`. libp2p replaces the library's default by one that refuses Node's keys.
   const request = await Pkcs10CertificateRequestGenerator.create(fields, webcrypto);
   return {
     key: KeyObject.from(keys.privateKey).export({ type: 'pkcs8', format: 'pem' }).toString(),
