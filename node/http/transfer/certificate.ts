@@ -39,7 +39,7 @@ export async function writeCertificate(dataDir: string, name: string): Promise<T
   const created = await createCertificate(name);
   const file = join(dataDir, 'transfer.pem');
   await rm(file, { force: true });
-  // The PoP itself does not read the file, and must start on a full disk.
+  // Ignore a failed write: the PoP itself does not read the file, and must start on a full disk.
   await writeFile(file, created.certificate + created.key, { mode: 0o600 }).catch(() =>
     rm(file, { force: true }),
   );

@@ -158,7 +158,7 @@ export class PeerConnection {
   }
 
   #timedOut(): void {
-    // A slow disk is not the peer's fault.
+    // Do not time out while reading is paused for a slow disk, which is not the peer's fault.
     if (this.#writing >= WRITING_MAX) return;
     this.#close(new PresageError('PEER_TIMEOUT', 'no data received from the transfer port'));
   }
@@ -240,7 +240,7 @@ export class PeerConnection {
       .then(
         () => request.done(ms),
         (error) => {
-          // An overdue write may still read the buffer.
+          // Do not recycle the buffer after an overdue write, which may still read it.
           isInUse = isHang(error);
           request.fail(error);
         },
@@ -279,7 +279,7 @@ interface OnRead {
 function refusalOf(text: string): PresageError {
   const [code = ''] = text.split(/\s/, 1);
   if (!isErrorCode(code)) return new PresageError('PEER_REFUSED', 'the peer refused without a known code');
-  // `STORE_*` would mean that this PoP's own disk has failed, and no other holder would be tried.
+  // Replace a peer's `STORE_*`, which would mean that our own disk has failed, so no other holder would be tried.
   const ownCode = code.startsWith('STORE_') ? 'PEER_REFUSED' : code;
   return new PresageError(ownCode, `the peer refused: ${text.trim()}`);
 }

@@ -184,7 +184,7 @@ async function writeFrame(
 ): Promise<SendResult> {
   const plain = 'buffer' in payload ? adopt(payload.buffer, payload.length) : readCached(payload);
   if (!plain) return 'uncached';
-  // Compress short frames. The child sees nothing of one before its end, and would take a slow link for dead.
+  // Compress in short frames: the child sees no byte of one before its end, and would take a slow link for dead.
   const isPacked = kind === 'compressible' && !isDense(plain);
   try {
     if (!isPacked) socket.write(frameHeader(response, kind === 'part' ? kind : 'piece', plain.length));

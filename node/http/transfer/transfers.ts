@@ -123,7 +123,7 @@ export class HttpsTransfers implements Transfers {
     const remote = this.#thread?.remote;
     if (!remote) throw new PresageError('WORKER_FAILED');
     const fetching = remote.fetch(pop, this.#connectionsTo(pop), token, chunk);
-    // If the thread fails, so does the fetch.
+    // Ignore a failure here, because the fetch fails too if the thread does.
     if (forwardable)
       remote.forwardable(chunk.content).then(
         (isReady) => isReady && forwardable(),
