@@ -130,7 +130,7 @@ export class Check {
 
   async #readWatched(): Promise<void> {
     const { key, uploadedAt, lists } = this.#watch;
-    // All tags of an image have the same clients.
+    // Treat all tags of an image as one family, because they have the same clients.
     const family = key.replace(/\/manifests\/[^/]+$/, '/tags/list') as ResourceKey;
     const reading = { key, inner: '', family, isNew: uploadedAt > 0, depth: 0 };
     const last = await this.#deps.versions.get(key, '');
@@ -166,7 +166,8 @@ export class Check {
     const unmirrored: { listed: File; failure: PresageError }[] = [];
     for (const listed of indexes.filter((index) => this.#isFirstMention(index))) {
       const inner = innerOf(listed);
-      // Each architecture has clients of its own, and its packages are not new when the first one comes.
+      // Make each package list a family, because each architecture has its own clients.
+      // Its packages do not count as new when it is first read.
       const isList = isPackageList(listed);
       const family = isList
         ? ((this.#host + stablePathOf(listed, `http://${outer.key}`)) as ResourceKey)
@@ -197,11 +198,11 @@ export class Check {
         status,
         isInner: true,
       });
-      // Its files must not be new when it can be read.
+      // Record the index as unread, so that its files do not count as new once it can be read.
       if (!last && !isNew) await this.#put(this.#versionOf(inner, '', UNREAD));
     }
     if (unmirrored.length === indexes.length) this.#failure ??= unmirrored[0]?.failure;
-    // They are tried again when they change, or when a client uses them.
+    // Record the missing indexes as unread. They are tried again when they change, or when a client uses them.
     else
       for (const { listed } of unmirrored)
         await this.#put(this.#versionOf(innerOf(listed), revisionOf(listed) ?? '', UNREAD));
@@ -275,7 +276,7 @@ export class Check {
       ? undefined
       : unreadable.get(name, this.#site.watchInterval ?? WATCH_INTERVAL_MS);
     const failed = known?.version?.revision === revision ? known.version : undefined;
-    // The revision of an inner index tells without a request that it is the same.
+    // Repeat the known failure without a request if the outer index lists the same revision.
     if (known && (known.isResting || (failed && reading.listed && revision !== ''))) throw known.error;
     const fetched = await this.#fetch(reading, failed ?? (revision === last?.revision ? last : undefined));
     if (!fetched && known && failed) throw known.error;
@@ -287,7 +288,7 @@ export class Check {
       return compared && { ...compared, headers };
     } catch (error) {
       const failure = coded(error);
-      // The watcher waits for Retry-After, and must not get the same one twice. A stop is no fault of the index.
+      // Remember neither a Retry-After, which the watcher would wait for twice, nor a stop, which is not a fault.
       if (failure.data.retryAfterMs === undefined && codeOf(this.#signal.reason) !== 'CANCELLED')
         unreadable.add(name, failure, validatorsOf(revision, headers));
       throw error;

@@ -97,11 +97,11 @@ export class Comparison {
   /** Returns whether the index is prefetched too. */
   #addIndex(file: File): boolean {
     const path = stablePathOf(file, this.#url.href);
-    // Manifests are excepted by their digests only so that they are not watched on their own.
+    // Read a manifest despite an exception, which only keeps its digest from being watched on its own.
     if (!isManifest(path) && !file.parser && isExcepted(this.#site, path)) return false;
     if (this.indexes.length < INNER_MAX) this.indexes.push(file);
     else this.#remark ??= TOO_MANY_INDEXES;
-    // Any other index would soon be outdated.
+    // Prefetch only an index whose name has its hash, because any other would soon be outdated.
     return namedHashOf(file.key) !== undefined;
   }
 }

@@ -65,7 +65,7 @@ export class IndexRequests {
         ['if-modified-since', lastModified],
       ] as const
     ).filter(([, value]) => value !== '');
-    // Registries count each GET of a manifest against their limit of pulls.
+    // Check with HEAD first, because registries count each GET of a manifest against their limit of pulls.
     if (etag && isManifest(key)) {
       const head = await this.#fetch('HEAD', key, []);
       discard(head);
@@ -90,14 +90,14 @@ export class IndexRequests {
         [SCHEME_FIELD, this.#scheme],
         ['accept', acceptOfIndex(pathOf(key))],
         ['accept-encoding', namedHashOf(key) || /\/Packages[.\w]*$/.test(key) ? 'identity' : 'gzip'],
-        // The origin may have a cache of its own.
+        // Demand a revalidation, because the origin may have a cache of its own.
         ['cache-control', 'max-age=0'],
       ],
       { isNamed: isNamedInWatch(site, key) },
     );
     this.count += 1;
     const request = underRules(resolved, path, [...headers, ...conditions]);
-    // As for a fill, the origin gets the credentials of this PoP.
+    // Set `fills`, so that the origin gets the credentials of this PoP.
     const send = () => origin.fetch({ ...request, method, fills: 'resource', isDispensable: true, signal });
     return background.of(resolved).fetch({ priority: 'soon', isPatient: true, signal }, send);
   }
@@ -110,7 +110,7 @@ const RETRY_AFTER_MAX_MS = 86_400_000;
 
 /** See `CheckOutcome.failure`. */
 export function refusalOf(key: ResourceKey, { status, headers, receivedAt }: OriginResponse): PresageError {
-  // Queries may contain secrets.
+  // Show the target without its query, which may contain secrets.
   const target = firstOf(headers, 'location')?.split('?', 1)[0]?.slice(0, 200);
   const hint = target ? `; name ${target} in \`watch\`, or its host in \`follow\`` : '';
   const code = isFailing(status) ? 'ORIGIN_UNREACHABLE' : 'CONTENT_UNCACHEABLE';

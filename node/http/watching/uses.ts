@@ -44,7 +44,7 @@ export class IndexUses {
       return;
     }
     const now = this.#clock.monotonic();
-    // The HEAD with which a pull begins is passed on.
+    // Count a passed request for a manifest as a use, because the HEAD with which a pull begins is passed on.
     const isPassed = source.kind === 'pass' && !source.isStorable && !isRegistryManifest(resolved);
     if (isPassed || request.hasAuthorization || now < (this.#seen.get(resolved) ?? 0)) return;
     if (this.#report(resolved, isHttps, now)) this.#seen.set(resolved, now + REPORT_MS);
