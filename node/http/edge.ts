@@ -246,7 +246,7 @@ export class Edge {
     const { log } = this.core.context.deps;
     const { exchanges } = this.#parts;
     const onCut = (connections: number) => {
-      // Queries may contain personal data.
+      // Log the keys without their queries, which may contain personal data.
       const resources = exchanges.inProgress
         .slice(0, CUT_LOGGED_MAX)
         .map(({ resolved }) => resolved.key.split('?', 1)[0]);

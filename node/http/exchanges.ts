@@ -27,7 +27,7 @@ export interface OpenExchange extends Exchange, ClientChannel {
 function sharedKey({ request, resolved }: Admitted): Key16 | undefined {
   const { signed, effectiveRules, key16 } = resolved;
   if (request.method !== 'GET' || request.hasAuthorization || signed || isPrivate(resolved)) return undefined;
-  // A front cannot evaluate request conditions, and needs the true Vary.
+  // Exclude rules that depend on the request or change Vary. A front cannot evaluate them, and needs the true Vary.
   const { settings, showsAddress } = effectiveRules;
   return mayAct(effectiveRules) ||
     showsAddress ||
@@ -134,7 +134,7 @@ export class Exchanges {
       pipeBody: (destination) => void message.pipe?.(destination),
       interim(status, fields) {
         if (status === 103) hintedAt?.set(resolved.key16, deps.demand.now());
-        // nginx, Varnish and Traffic Server can take 102 or 103 for the final response.
+        // Send a front no 102 or 103, which nginx, Varnish and Traffic Server can take for the final response.
         if (status === 100 || !request.isFromFront) sendInterim(response, status, fields);
       },
       message,

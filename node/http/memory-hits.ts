@@ -42,7 +42,7 @@ export class MemoryHits {
    */
   hit(requested: Admitted): PreparedResponse | undefined {
     const { deps, uplink } = this.#context;
-    // A front needs a lease of its own.
+    // Leave a front's request to the full path, because each response to it needs a lease of its own.
     if (
       requested.bypass ||
       requested.request.needsForwardAuth ||

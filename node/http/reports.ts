@@ -100,13 +100,13 @@ export class Reports {
     const waitMs = served.waitMs ?? durationMs;
     this.responses.add(resolved.site.id, status, isFromStore(kind), bytes, waitMs, count);
     if (kind === 'revalidated') this.responses.countRevalidation(resolved.site.id);
-    // A request with a weight has passed the tap of its thread.
+    // Skip the tap for a request with a weight: it comes from an HTTP thread, whose own tap has seen it.
     if (weight === undefined) this.#tap.served(client, requested, served, waitMs, now);
     if (kind === 'hit') this.#checks.spots.countHits(resolved, count ?? 1);
     const isCacheable = kind === 'hit' || kind === 'stale' || source.isReusable === true;
     if (!isCacheable) this.sample.countUncacheable(resolved.site.id, count);
     const shareable = source.isReusable === true && !request.hasAuthorization && !resolved.signed;
-    // A thread has sampled its requests already.
+    // Keep the sampling decision of an HTTP thread, if one has served the request.
     const sampled = served.sampled ?? this.sample.weigh(startedAt);
     if (sampled > 0 && !this.sample.isPaused) {
       const { method, host, target, secure, head } = request;
@@ -125,7 +125,7 @@ export class Reports {
     }
     this.witness.served(client, requested, served, now);
     const replica = kind !== 'revalidated' && stored && this.#isFirstUse(stored.replica) && stored.replica;
-    // A replica becomes a new object each time that it is read from disk.
+    // Confirm the first use by key, because `#isFirstUse` sees a new object each time a replica is read from disk.
     const mirrored = !!replica && (this.#context.deps.isUnusedReplica?.(replica.key16) ?? true);
     const preloaded = !!replica && this.#context.deps.isPreloaded?.(replica) === true;
     this.recorder.finished({
@@ -147,7 +147,7 @@ export class Reports {
     this.#ahead.pulls.served(requested, served);
     if (resolved.site.watch) deps.watch?.(requested, served);
     if (shareable && !isRefusal(status) && weight !== 0) this.#context.repeated.count(requested, stored, at);
-    // Reading the cookies of each hit would cost a tenth of its time.
+    // Read the cookies only now and then. Doing so for each hit would cost a tenth of its time.
     if (stored && (!stored.readers || (stored.readers === 'members' && at >= stored.watchedUntil)))
       stored.readers = request.mayBeMember ? 'members' : 'guests';
     if (shareable && stored) refresher.watch(stored, at);
@@ -191,11 +191,11 @@ export class Reports {
     if (weight > 0) {
       const { method = '', url: target = '', rawHeaders: raw, socket } = head;
       const request = { method, host: hostOf(head), target, secure: socket.encrypted === true, raw };
-      // Whether the charter causes the refusal shows when it is asked again.
+      // Record a 421 or a status below 400 as unknown. A replay of the sample shows whether the charter causes it.
       const status = sent.status === 421 || sent.status < 400 ? 0 : sent.status;
       this.sample.keep({ ...request, address: client.address, status, isCacheable: false, weight });
     }
-    // The path of an unknown host may belong to a site that has just left the charter.
+    // Hide the path of an unknown host, which may belong to a site that has just left the charter.
     const path = site === undefined ? '' : (head.url ?? '').replace(/^\w+:\/\/[^/?]*/, '');
     this.#tap.add(
       {

@@ -135,7 +135,7 @@ async function lookUp(parts: Parts, exchange: Exchange): Promise<Found> {
     const failure = await turn.catch((error: unknown) => error);
     if (failure && failure !== FLOODED) throw failure;
     found = await cache.lookUp(exchange);
-    // The first of a crowd has got its turn in time, so the others need none.
+    // Refuse after a wait in vain only if no other request has fetched the response or begun its fill meanwhile.
     if (failure && !found.reply && !misses.isFilling(exchange.resolved)) refuseTurn(parts, failure);
   }
   return found.stale?.validity === 'unconfirmed' ? confirmations.resolve(exchange, found.stale) : found;
@@ -186,7 +186,7 @@ async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
   const { slices, delivery, reports } = parts;
   const { begun } = exchange.response;
   if (begun) exchange.request.limits?.resume();
-  // The reply to a request that a thread has begun to serve is chosen, whatever has happened since.
+  // Continue a file that an HTTP thread has begun to send. No other reply is possible, whatever has happened since.
   let next = begun
     ? slices.rest(exchange, begun)
     : await hereOrElsewhere(parts, exchange, await choose(parts, exchange));

@@ -99,7 +99,7 @@ function reasonOf({ options, deps }: WaitContext, exchange: OpenExchange, reply:
   if (request.hasAuthorization && !source.isReusable) return 'authorization';
   if (why === 'bypass') return detail === 'spot-check' ? 'check' : 'bypass';
   if (why === 'request') return 'reload';
-  // Only the second fetch of a URL is due to cookies.
+  // Blame cookies only for the second fetch of a URL, which a marker shows. The first was needed anyway.
   if (source.marker && !source.isCollapsed) return 'cookie';
   // The fill has already determined whether the response can be stored.
   if (detail === 'private' || (detail === 'no-store' && request.directives.empty)) return 'no-store';

@@ -95,7 +95,7 @@ export class SiteObserver {
   /** Reads the origin's time from a reply that has not been sent yet. */
   received({ source, fields }: Reply, now: number): void {
     const isOwnFetch = (source.kind === 'miss' || source.kind === 'pass') && !source.isCollapsed;
-    // A cache behind this PoP repeats an old date.
+    // Skip a response with Age, because a cache between this PoP and the origin repeats an old date.
     if (now < this.#dateAt || !isOwnFetch || firstOf(fields, 'age') !== undefined) return;
     const date = parseDate(firstOf(fields, 'date') ?? '', this.#clock.now());
     if (date === undefined) return;
