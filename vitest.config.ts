@@ -20,9 +20,10 @@ class SlowFirst extends BaseSequencer {
 }
 
 /** Integration tests that replace modules. */
-const ISOLATED = ['http/{extents-without-libc,origin-connections,reused-buffers}', 'p2p/network/releases'].map(
-  (files) => `test/integration/${files}.test.ts`,
-);
+const ISOLATED = [
+  'http/{extents-without-libc,origin-connections,reused-buffers}',
+  'p2p/network/releases',
+].map((files) => `test/integration/${files}.test.ts`);
 
 /**
  * Files that flood, kill, fuzz, replay or start many PoPs, and those that change or measure their whole process. They would
