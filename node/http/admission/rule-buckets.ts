@@ -8,9 +8,9 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
 // At 10 requests a second, a request costs 100 ms. At 1 MiB/s, a part of 64 KiB costs 62 ms. At 50 GiB a day, 25 GiB cost
 // 12 hours, but that debt is paid only at the end of each day.
 
-/** Number of buckets, over all rules. Each takes 20 bytes, and 4 for each thread. */
+/** Number of buckets, over all rules. Each takes 28 bytes, and 4 for each thread. */
 const SLOTS = 1 << 17;
-/** Number of slots that a bucket can have. A new one replaces that with the least debt. */
+/** Number of slots that a bucket can have. A new one replaces that whose count ends first. */
 const WAYS = 8;
 /** Highest debt, ns. It is over 100 days. */
 const DEBT_MAX = Number.MAX_SAFE_INTEGER;
@@ -24,6 +24,8 @@ export interface BucketTable {
   readonly paidAt: BigInt64Array;
   /** The start of the first period, for a bucket that has periods, ns. */
   readonly openedAt: BigInt64Array;
+  /** The end of the last period that has debt, ns. A volume counts until then, although its `paidAt` may have passed. */
+  readonly countsUntil: BigInt64Array;
   /** Responses in progress. Each thread writes its own row, which can be cleared if the thread dies. */
   readonly rows: readonly Int32Array[];
 }
@@ -37,6 +39,7 @@ export const bucketTable = (seed: number, threads = 1): BucketTable => ({
   names: words(),
   paidAt: times(),
   openedAt: times(),
+  countsUntil: times(),
   rows: Array.from({ length: threads }, words),
 });
 
@@ -78,7 +81,7 @@ export class RuleBuckets {
    * cost. Returns the time until the debt is below `periodMs`, or 0.
    */
   chargePeriod(name: string, costMs: number, periodMs: number): number {
-    const { paidAt, openedAt } = this.#view.table;
+    const { paidAt, openedAt, countsUntil } = this.#view.table;
     const [slot, now] = [this.#slotOf(name), this.#now()];
     const elapsed = now - Atomics.load(openedAt, slot);
     let start = now - (elapsed % BigInt(1e6 * periodMs));
@@ -87,7 +90,9 @@ export class RuleBuckets {
       Atomics.store(openedAt, slot, now);
       start = now;
     }
-    const periods = Math.floor(this.#charge(slot, start, costMs, Number.POSITIVE_INFINITY) / periodMs);
+    const share = this.#charge(slot, start, costMs, Number.POSITIVE_INFINITY) / periodMs;
+    Atomics.store(countsUntil, slot, start + BigInt(1e6 * periodMs) * BigInt(Math.ceil(share)));
+    const periods = Math.floor(share);
     return periods > 0 ? periods * periodMs - Number(now - start) / 1e6 : 0;
   }
 
@@ -129,17 +134,22 @@ export class RuleBuckets {
   /** Finds the bucket with a name, or makes room for one without debt. */
   #slotOf(name: string): number {
     const { table } = this.#view;
-    const { seed, names, paidAt } = table;
+    const { seed, names, paidAt, countsUntil } = table;
     const first = (hash32(name, seed) % (SLOTS / WAYS)) * WAYS;
     const mark = hash32(name, ~seed) | 1;
     for (let slot = first; slot < first + WAYS; slot += 1)
       if (Atomics.load(names, slot) === mark) return slot;
     const worthOf = (slot: number): number =>
-      inProgress(table, slot) > 0 ? Number.POSITIVE_INFINITY : Number(Atomics.load(paidAt, slot));
+      inProgress(table, slot) > 0
+        ? Number.POSITIVE_INFINITY
+        : Math.max(Number(Atomics.load(paidAt, slot)), Number(Atomics.load(countsUntil, slot)));
     let least = first;
     for (let slot = first + 1; slot < first + WAYS; slot += 1)
       if (worthOf(slot) < worthOf(least)) least = slot;
-    if (Atomics.exchange(names, least, mark) !== mark) Atomics.store(paidAt, least, 0n);
+    if (Atomics.exchange(names, least, mark) !== mark) {
+      Atomics.store(paidAt, least, 0n);
+      Atomics.store(countsUntil, least, 0n);
+    }
     return least;
   }
 }

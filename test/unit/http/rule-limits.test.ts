@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { explainRules } from '../../../node/admin/rpc/results/rules.ts';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { Clients } from '../../../node/http/admission/client.ts';
-import { bucketTable } from '../../../node/http/admission/rule-buckets.ts';
+import { bucketTable, RuleBuckets } from '../../../node/http/admission/rule-buckets.ts';
 import { type LimitTicket, RuleLimits } from '../../../node/http/admission/rule-limits.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import { featuresOf } from '../../../protocol/cluster/charter/features.ts';
@@ -213,4 +213,13 @@ describe('The limits of rules', () => {
     const site = { id: 'www', hosts: ['*'], origin: 'http://origin.test', rules: [{ speed: '8Mb/s' }] };
     expect(() => readSite(site)).toThrow(/rule 1: speed = "8Mb\/s": expected bytes .* "2MiB\/s"/);
   });
+});
+
+it('forgets paid rates before a volume whose period still runs, when the table is full', () => {
+  let ms = 1_000;
+  const buckets = new RuleBuckets({ now: () => ms, monotonic: () => ms, after: () => () => undefined });
+  buckets.chargePeriod('volume', 6 * HOUR, 24 * HOUR);
+  ms += 12 * HOUR;
+  for (let client = 0; client < 1 << 19; client += 1) buckets.charge(`rate ${client}`, 100);
+  expect(buckets.chargePeriod('volume', 18 * HOUR, 24 * HOUR)).toBe(12 * HOUR);
 });
