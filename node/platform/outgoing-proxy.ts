@@ -15,6 +15,10 @@ import { systemContext, trustSystem } from './authorities.ts';
 // - The proxy resolves the names that the operator has written, so such a PoP needs no DNS.
 // - A caller that must check addresses passes the checked address, never the name.
 // - If the proxy fails, no connection is made without it.
+// - This machine is always reached directly. At the proxy, its names would mean the proxy's machine.
+
+/** The names and addresses by which each machine means itself. */
+const THIS_MACHINE = ['localhost', '*.localhost', '127.0.0.0/8', '::1', '0.0.0.0', '::'];
 
 export interface ProxySettings {
   readonly url: string;
@@ -52,8 +56,9 @@ export class OutgoingProxy {
     const isNetwork = (entry: string) => isIP(entry.split('/')[0] ?? '') !== 0;
     this.url = new URL(url);
     this.#login = login;
-    this.#names = except.filter((entry) => !isNetwork(entry));
-    this.#isInNetworks = networkSet(except.filter(isNetwork));
+    const direct = [...THIS_MACHINE, ...except];
+    this.#names = direct.filter((entry) => !isNetwork(entry));
+    this.#isInNetworks = networkSet(direct.filter(isNetwork));
   }
 
   /** Whether connections for a URL go through the proxy. A network covers only URLs that have an address as their host. */

@@ -24,12 +24,19 @@ it('has no proxy by default, and makes exceptions only of whole labels and of ad
     '10.1.2.3',
     '10.1.2.3.test',
     '[fd00::1]',
-    '[::1]',
+    '[fe00::1]',
   ];
   expect(hosts.filter((host) => proxy.covers(new URL(`http://${host}`)))).toEqual([
     'ba.test',
     'xinternal',
     '10.1.2.3.test',
-    '[::1]',
+    '[fe00::1]',
   ]);
+});
+
+it('is never used for this machine', () => {
+  const proxy = new OutgoingProxy({ url: 'http://proxy', except: [] });
+  const own = ['localhost', 'LOCALHOST.', 'app.localhost', '127.0.0.1', '127.8.9.1', '127.1', '0.0.0.0'];
+  const hosts = [...own, '[::1]', '[::]', '[::ffff:127.0.0.1]', 'localhost.test', '128.0.0.1'];
+  expect(hosts.filter((host) => proxy.covers(new URL(`http://${host}`)))).toEqual(hosts.slice(-2));
 });
