@@ -1,7 +1,9 @@
 import type { Site } from '../cluster/charter/charter.ts';
+import { OWN_HOST } from '../cluster/charter/origin-settings.ts';
 import { SITE_RULE, settingsOf } from '../cluster/charter/rule.ts';
 import type { Settings } from '../cluster/charter/rule-settings.ts';
 import { type RuledSite, rulesOf } from './effective-rules.ts';
+import { fileHostsOf } from './file-hosts.ts';
 import { holds, listed, matches, type Pattern, patternOf } from './patterns.ts';
 
 /** A list of origins, and how a PoP reaches them. */
@@ -28,6 +30,19 @@ export function routesOf(site: RuledSite & Pick<Site, 'origin' | 'originHost'>):
     .filter((rule) => !isGeneral(rule))
     .map((rule) => overlaid(rule.origin ? first : general, rule));
   return [{ ...general, rule: SITE_RULE }, ...others];
+}
+
+/** Returns a route for each file host of a site. It gets its own name, and only the authorities of the origin. */
+export function fileRoutesOf(site: Parameters<typeof routesOf>[0]): Route[] {
+  const ca = routesOf(site)[0].originTls?.ca;
+  return rulesOf(site).flatMap((rule) =>
+    (fileHostsOf(settingsOf(rule)) ?? []).map((server) => ({
+      rule: rule.name,
+      origin: [server],
+      originHost: OWN_HOST,
+      ...(ca && { originTls: { ca } }),
+    })),
+  );
 }
 
 /** Returns the origins of a URL that stand in for each other, in order of preference. Under `nextAfter404`, none does. */
@@ -62,6 +77,10 @@ export const actsInOwnName = ({ originAuth, authorize }: Settings): boolean =>
   !authorize &&
   originAuth !== undefined &&
   (originAuth.kind !== 'header' || originAuth.name === 'authorization');
+
+/** Whether the Authorization of a client, if it has one, shapes the origin's response. */
+export const passesAuthorization = (settings: Settings): boolean =>
+  settings.requestHeaders?.authorization === undefined && !settings.authorize && !actsInOwnName(settings);
 
 /** Whether the origin needs the credentials of a client, so that the PoP cannot fetch on its own. */
 export const needsClient = ({ authorize, originAuth }: Settings): boolean =>

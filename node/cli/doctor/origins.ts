@@ -4,7 +4,7 @@ import { isIP } from 'node:net';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { OWN_HOST } from '../../../protocol/cluster/charter/origin-settings.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
-import { type Route, routesOf } from '../../../protocol/sites/origins.ts';
+import { fileRoutesOf, type Route, routesOf } from '../../../protocol/sites/origins.ts';
 import { OUTAGE_ADVICE, plansForOutages } from '../../../protocol/sites/outages.ts';
 import { DEFAULT_SITE, standaloneAddresses } from '../../cluster/standalone.ts';
 import type { Config } from '../../config/config.ts';
@@ -41,14 +41,14 @@ interface Target extends Pick<Route, 'originTls'> {
   readonly setting: string;
 }
 
-/** Requests the root of each origin, with the `Host` that clients of one of its sites cause, and without credentials. */
+/** Requests the root of each origin and file host, with the `Host` that clients of one of its sites cause, and without credentials. */
 export function probeOrigins(sites: readonly Site[], config: Config): Promise<OriginProbe[]> {
   const targets = sites.flatMap((site) => targetsOf(site, config));
   return mapConcurrently([...new Map(targets.map((one) => [one.origin, one])).values()], probeWithHost);
 }
 
 const targetsOf = (site: Site, config: Config): Target[] =>
-  routesOf(site).flatMap((route) =>
+  [...fileRoutesOf(site), ...routesOf(site)].flatMap((route) =>
     route.origin.map((origin) => {
       const named = route.originHost ?? site.hosts.find((name) => !name.includes('*')) ?? ownHost(config);
       const isOfFlag = config.origin !== undefined && site.id === DEFAULT_SITE;

@@ -3,7 +3,7 @@ import { isIP } from 'node:net';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { rulesOf } from '../../../protocol/sites/effective-rules.ts';
-import { routesOf } from '../../../protocol/sites/origins.ts';
+import { fileRoutesOf, routesOf } from '../../../protocol/sites/origins.ts';
 import type { Config } from '../../config/config.ts';
 import { openProxy, proxyOptionsOf } from '../../http/origins/proxy-login.ts';
 import { hostOf, portOf } from '../../platform/outgoing-proxy.ts';
@@ -21,7 +21,8 @@ export async function checkProxy(config: Config, charter: Charter | undefined): 
       .filter((url) => proxy.covers(url));
   // The check `origin` requests all origins through the proxy.
   const origins = covered(sites.flatMap(routesOf).flatMap(({ origin }) => origin));
-  const others = covered([acme?.directory, ...config.signals.mastodon, config.signals.jetstream]);
+  const files = new Set(sites.flatMap(fileRoutesOf).flatMap(({ origin }) => origin));
+  const others = covered([...files, acme?.directory, ...config.signals.mastodon, config.signals.jetstream]);
   const findings = await mapConcurrently([...origins.slice(0, 1), ...others], async (url) => {
     try {
       (await proxy.tunnel(hostOf(url), portOf(url), AbortSignal.timeout(PROBE_MS))).destroy();

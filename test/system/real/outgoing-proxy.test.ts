@@ -1,6 +1,8 @@
+import { lookup } from 'node:dns/promises';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer, type RequestListener } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
+import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -19,6 +21,12 @@ import { Stage } from './stage.ts';
 
 const PATIENTLY = { timeout: 90_000, interval: 200 };
 const portOf = (url: string) => Number(new URL(url).port);
+/** Returns the URL of a local server under a name that only the proxy knows. */
+const far = (url: string) => url.replace('127.0.0.1', 'far.test');
+/** A name that goes through the proxy, and that a PoP can look up too. */
+const MACHINE = hostname().toLowerCase();
+const hasName =
+  MACHINE !== 'localhost' && (await lookup(MACHINE).catch(() => undefined))?.address === '127.0.0.1';
 
 describe.runIf(installed('tinyproxy', 'openssl'))('two PoPs behind Tinyproxy', { timeout: 240_000 }, () => {
   const stage = new Stage();
@@ -34,9 +42,9 @@ describe.runIf(installed('tinyproxy', 'openssl'))('two PoPs behind Tinyproxy', {
   const serve: RequestListener = ({ url = '', headers, socket }, response) => {
     seen.push(`${socket.localPort} ${url} ${headers['proxy-authorization'] ?? ''}`.trim());
     const redirect = (to: string) => response.writeHead(302, { location: to }).end();
-    const base = `https://localhost:${secure}`;
-    if (url === '/to-storage') return redirect(`http://localhost:${storage}/file`);
-    if (url === '/to-hidden') return redirect(`http://localhost:${hidden}/file`);
+    const base = `https://far.test:${secure}`;
+    if (url === '/to-storage') return redirect(`http://far.test:${storage}/file`);
+    if (url === '/to-hidden') return redirect(`http://${MACHINE}:${hidden}/file`);
     if (url === '/closing') response.setHeader('connection', 'close');
     if (url.startsWith('/token')) return response.end('{"token":"granted"}');
     if (url.startsWith('/api/')) return response.end('[]');
@@ -50,7 +58,7 @@ describe.runIf(installed('tinyproxy', 'openssl'))('two PoPs behind Tinyproxy', {
   };
 
   beforeAll(async () => {
-    const { certificate, key } = selfSigned(stage.folder('tls'));
+    const { certificate, key } = selfSigned(stage.folder('tls'), ['far.test']);
     ca = readFileSync(certificate);
     secure = await stage.listen(createSecureServer({ cert: ca, key: readFileSync(key) }, serve));
     [storage, hidden, closed] = [
@@ -59,9 +67,9 @@ describe.runIf(installed('tinyproxy', 'openssl'))('two PoPs behind Tinyproxy', {
       await stage.listen(createServer(serve)),
     ];
     const posts = await webSocketServer(() => void subscribers++);
-    jetstream = posts.url;
-    ownUrl = await own.listen();
-    const mirrorUrl = await mirror.listen();
+    jetstream = far(posts.url);
+    ownUrl = far(await own.listen());
+    const mirrorUrl = far(await mirror.listen());
     stage.defer(() => Promise.all([posts.close(), own.close(), mirror.close()]));
     proxy = await startTinyproxy(stage, [
       secure,
@@ -75,24 +83,25 @@ describe.runIf(installed('tinyproxy', 'openssl'))('two PoPs behind Tinyproxy', {
     const sites = [
       site(
         'tls',
-        `origin = "https://localhost:${secure}"\noriginTls.ca = "${certificate}"\noriginAuth.kind = "registry"\nfollow = ["localhost"]`,
+        `origin = "https://far.test:${secure}"\noriginTls.ca = "${certificate}"\noriginAuth.kind = "registry"\nfollow = ["far.test"]`,
       ),
-      site('follow', `origin = "http://127.0.0.1:${storage}"\nfollow = ["localhost:${storage}", "*"]`),
-      site('closed', `origin = "http://localhost:${closed}"`),
+      site('follow', `origin = "http://near.test:${storage}"\nfollow = ["far.test:${storage}", "*"]`),
+      site('closed', `origin = "http://${MACHINE}:${closed}"`),
+      site('local', `origin = "http://localhost:${closed}"`),
       site('both', `origin = ["${ownUrl}", "${mirrorUrl}"]\nnextAfter404 = true\nignore = ["reload"]`),
     ];
     cluster = await startCluster(stage.folder('cluster'), 2, {
-      origin: `http://localhost:${storage}`,
+      origin: `http://far.test:${storage}`,
       exactSources: true,
       founders: false,
       charter: (toml) => toml + sites.join(''),
       flags: (index) => [
         ...['--proxy-url', proxy.url, '--proxy-secret', 'proxy', '--secrets-directory', secrets],
         ...['--http-threads', '2', '--storage-max-object', '4MiB'],
-        ...(index === 1 ? ['--proxy-except', 'localhost'] : []),
+        ...(index === 1 ? ['--proxy-except', MACHINE] : []),
         ...(index === 0
           ? ['--signals-jetstream', jetstream]
-          : ['--signals-mastodon', `http://127.0.0.1:${storage}`]),
+          : ['--signals-mastodon', `http://far.test:${storage}`]),
       ],
     });
     stage.defer(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
@@ -126,10 +135,10 @@ describe.runIf(installed('tinyproxy', 'openssl'))('two PoPs behind Tinyproxy', {
 
   it('reaches origins with TLS, token services, followed hosts and signals, and leaves names to the proxy', async () => {
     expect((await get(0, 'tls', '/v2/app/tags/list')).status).toBe(200);
-    expect((await get(0, 'follow', '/to-storage')).body).toBe(`localhost:${storage}/file`);
+    expect((await get(0, 'follow', '/to-storage')).body).toBe(`far.test:${storage}/file`);
     await expect.poll(() => subscribers, PATIENTLY).toBe(1);
     expect(proxy.tunnels()).toEqual(
-      expect.arrayContaining([`localhost:${secure}`, `localhost:${storage}`, new URL(jetstream).host]),
+      expect.arrayContaining([`far.test:${secure}`, `far.test:${storage}`, new URL(jetstream).host]),
     );
     // The first poll came before the secret was corrected.
     const { signals } = await cluster.pops[1]!.rpc<Result<'status'>>('status');
@@ -138,19 +147,24 @@ describe.runIf(installed('tinyproxy', 'openssl'))('two PoPs behind Tinyproxy', {
     );
   });
 
-  it('never asks for a private address that only a pattern allows', async () => {
+  it.runIf(hasName)('never asks for a private address that only a pattern allows', async () => {
     expect((await get(0, 'follow', '/to-hidden')).status).toBe(502);
     expect([...proxy.tunnels(), ...seen].join()).not.toContain(String(hidden));
   });
 
-  it('goes directly to an exception, and from no thread around a refusal', async () => {
+  it('goes directly to this machine', async () => {
+    expect((await get(0, 'local', '/', { cookie: 'a=1' })).status).toBe(200);
+    expect(proxy.tunnels().join()).not.toContain('localhost');
+  });
+
+  it.runIf(hasName)('goes directly to an exception, and from no thread around a refusal', async () => {
     const cookie = { cookie: 'a=1', authorization: 'Basic eA==' };
     for (let round = 0; round < 4; round += 1) expect((await get(0, 'closed', '/', cookie)).status).toBe(502);
     expect((await get(1, 'closed', '/', cookie)).status).toBe(200);
   });
 
   it('takes the requests that HTTP threads pass on', async () => {
-    const tunnels = () => proxy.tunnels().filter((target) => target === `localhost:${storage}`).length;
+    const tunnels = () => proxy.tunnels().filter((target) => target === `far.test:${storage}`).length;
     const [before, requests] = [tunnels(), 24];
     for (let round = 0; round < requests; round += 1)
       expect((await get(0, 'main', '/closing')).status).toBe(200);
@@ -160,15 +174,19 @@ describe.runIf(installed('tinyproxy', 'openssl'))('two PoPs behind Tinyproxy', {
 
   it('is tested by `doctor`', async () => {
     const config = join(stage.folder('doctor'), 'presage.toml');
-    const doctor = async (port: number) => {
-      const keys = `origin = "http://localhost:${port}"\n[proxy]\nurl = "${proxy.url}"\nsecret = "proxy"\n[secrets]\ndirectory = "${secrets}"\n[http]\nlisten = "127.0.0.1:0"\n`;
+    const doctor = async (port: number, filePort = port) => {
+      const site = `[[sites]]\nid = "a"\nhosts = ["a.test"]\norigin = "http://far.test:${port}"\nfileHosts = ["http://files.test:${filePort}"]`;
+      const keys = `${site}\n[proxy]\nurl = "${proxy.url}"\nsecret = "proxy"\n[secrets]\ndirectory = "${secrets}"\n[http]\nlisten = "127.0.0.1:0"\n`;
       writeFileSync(config, keys);
       return (await presage(['doctor', '--config', config, '--data-dir', stage.folder('data')])).out;
     };
     expect(await doctor(storage)).toMatch(
-      /opens a tunnel to localhost.*responds with 200 .* through the proxy/s,
+      /opens a tunnel to far.test.*responds with 200 .* through the proxy/s,
     );
-    expect(await doctor(closed)).toMatch(/the proxy answers CONNECT localhost:\d+ with 403.*Allow tunnels/s);
+    expect(await doctor(closed)).toMatch(/the proxy answers CONNECT far.test:\d+ with 403.*Allow tunnels/s);
+    expect(
+      (await doctor(storage, closed)).match(/the proxy answers CONNECT files\.test:\d+ with 403/g),
+    ).toHaveLength(2);
   });
 
   it('reaches a certificate authority, and checks its certificate', async () => {
@@ -177,11 +195,11 @@ describe.runIf(installed('tinyproxy', 'openssl'))('two PoPs behind Tinyproxy', {
       signal: new AbortController().signal,
       proxy: new OutgoingProxy({ url: proxy.url, except: [] }, login),
     };
-    const url = `https://127.0.0.1:${secure}/dir`;
+    const url = `https://far.test:${secure}/dir`;
     await expect(AcmeSession.open(url, way)).rejects.toThrow('self-signed');
     setDefaultCACertificates([...getCACertificates(), ca]);
-    expect((await AcmeSession.open(url, way)).directory.newOrder).toContain('localhost');
-    expect(proxy.tunnels()).toContain(`127.0.0.1:${secure}`);
+    expect((await AcmeSession.open(url, way)).directory.newOrder).toContain('far.test');
+    expect(proxy.tunnels()).toContain(`far.test:${secure}`);
   });
 
   it('searches two origins, and joins no slices of both although their ETags are equal', async () => {
