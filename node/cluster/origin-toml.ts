@@ -33,10 +33,23 @@ export function withAuthorities(rule: Rule, directory: string, where: string): R
 
 /** Checks the origin settings that a site, its rules and its preset yield together. Throws `CHARTER_INVALID`. */
 export function checkRoutes(site: RuledSite & Pick<Site, 'origin'>, where: string): void {
-  for (const route of routesOf(site)) {
+  const routes = routesOf(site);
+  for (const route of routes) {
     const problem = problemOf(route);
     if (problem) throw invalid(placeOf(where, route.rule), problem);
   }
+  // Refuse an exception that keeps the list, because failover would let a later origin supply the first one's names.
+  const searched = routes.find(({ nextAfter404 }) => nextAfter404);
+  const exception = site.rules?.find(
+    ({ name, origin, nextAfter404 }) => name !== SITE_RULE && nextAfter404 === false && !origin,
+  );
+  if (searched && exception)
+    throw invalid(
+      placeOf(where, exception.name),
+      'nextAfter404 = false needs an `origin` in the same rule, or a later origin would respond while the first is down. ' +
+        `To ask only the first, write origin = ${JSON.stringify(searched.origin[0])}` +
+        (searched.originHost ? `, originHost = ${JSON.stringify(searched.originHost)}` : ''),
+    );
 }
 
 function problemOf({ origin, originTls, originAuth, nextAfter404 }: Route): string | undefined {

@@ -223,8 +223,10 @@ function readAsLive(written: Table, position: number, directory: string): Writte
  */
 function withFileHosts(table: Table, forOrigin: ReadPreset['forOrigin'] = {}): Table {
   const names = [table.origin].flat().map((url) => URL.parse(String(url))?.hostname);
-  const [, known] = Object.entries(forOrigin).find(([name]) => names.includes(name)) ?? [];
-  const { fileHosts = [], ...rest }: Table = { ...known, ...table };
+  const [name, known = {}] = Object.entries(forOrigin).find(([one]) => names.includes(one)) ?? [];
+  // Take only the file hosts if the list has another server, whose Host must stay as it is.
+  const fitting = names.every((one) => one === name) ? known : picked(known, ['fileHosts']);
+  const { fileHosts = [], ...rest }: Table = { ...fitting, ...table };
   if ((fileHosts as unknown[]).length === 0) return rest;
   // With a certificate of its own, the site is known to have HTTPS under its name.
   const [host = '*'] = table.hosts as string[];

@@ -22,6 +22,7 @@ import {
   checkTemplate,
   type SpellingCheck,
 } from './misspellings.ts';
+import { routesOf } from './origins.ts';
 import { overflowWildcard, usesOverflow } from './overflow-names.ts';
 import { matches, patternOf } from './patterns.ts';
 import { isLoop, shadowsIn } from './rule-order.ts';
@@ -68,6 +69,7 @@ function* checked(key: string, entries: readonly string[] = [], check: SpellingC
 function* ofSite(site: CheckedSite): Iterable<string> {
   for (const text of [...ofFields(site), ...ofOverflow(site), ...ofFileHosts(site)])
     yield `site ${site.id}: ${text}`;
+  yield* ofSearches(site);
   const hosts = new Set(site.hosts);
   const shadowsOf = shadowsIn(site.rules ?? []);
   for (const [position, rule] of (site.rules ?? []).entries()) {
@@ -115,6 +117,21 @@ function* ofOverflow(site: CheckedSite): Iterable<string> {
     yield 'overflow redirects players in browsers only if `cors.origins` has "*".';
 }
 
+/** Finds the rules that repeat origins with different files. A rule with its own `origin` inherits no `nextAfter404`. */
+function* ofSearches(site: CheckedSite): Iterable<string> {
+  const { rules = [] } = site;
+  if (!rules.some((rule) => rule.nextAfter404)) return;
+  const routes = routesOf(site);
+  const serverOf = (url: string) => URL.parse(url)?.origin;
+  const searched = new Set(routes.flatMap((route) => (route.nextAfter404 ? route.origin.map(serverOf) : [])));
+  const silent = new Set(
+    rules.filter((rule) => rule.origin && rule.nextAfter404 === undefined).map(({ name }) => name),
+  );
+  for (const { rule, origin } of routes.slice(1))
+    if (silent.has(rule) && origin.filter((url) => searched.has(serverOf(url))).length > 1)
+      yield `site ${site.id}, rule ${rule}: a rule with its own \`origin\` inherits no \`nextAfter404\`, so a later origin responds while the first is down. Add nextAfter404 = true, or false if they have the same files here.`;
+}
+
 function* ofFileHosts(site: CheckedSite): Iterable<string> {
   const rules = site.rules ?? [];
   const [hasHosts, publicUrl] = [
@@ -124,8 +141,11 @@ function* ofFileHosts(site: CheckedSite): Iterable<string> {
   const [host = '*'] = site.hosts;
   if (hasHosts && !publicUrl && site.preset?.name === 'cargo')
     yield `no crate is cached, because cargo needs a whole URL for them. Add the one that your clients use, such as publicUrl = "https://${host.replace('*', 'crates.example.net')}".`;
-  if (hasHosts && rules.some((rule) => rule.authorize))
-    yield 'fileHosts has no effect where `authorize` applies, because the origin cannot allow or refuse those files.';
+  const guards = hasHosts ? rulesOf(site).filter((rule) => rule.authorize) : [];
+  if (guards.some((rule) => !rule.path && !rule.host))
+    yield 'fileHosts has no effect, because `authorize` covers the whole site, and the origin cannot allow or refuse those files. Write fileHosts = [].';
+  else if (guards.length > 0)
+    yield '`authorize` covers only some URLs, and every client can read the files of `fileHosts` at all others under /_files/. If they are not public, write fileHosts = [], or a rule such as { path = ["/_files/*"], from = ["!10.0.0.0/8"], respond = 403 }.';
   if (publicUrl && !hasHosts) yield 'publicUrl has no effect without `fileHosts`.';
   const name = URL.parse(String(publicUrl))?.hostname;
   if (name && !site.hosts.includes(name) && !site.hosts.includes('*'))

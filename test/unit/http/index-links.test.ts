@@ -89,10 +89,6 @@ describe('The file hosts of a site', () => {
 
   it.each([
     [{ preset: 'pypi', origin: 'https://pypi.org/' }, ['https://files.pythonhosted.org']],
-    [
-      { preset: 'pypi', origin: ['http://index.test', 'https://pypi.org'] },
-      ['https://files.pythonhosted.org'],
-    ],
     [CRATES, ['https://static.crates.io']],
     [{ ...CRATES, fileHosts: ['other.test'] }, ['https://other.test']],
     [{ ...CRATES, fileHosts: [] }, undefined],
@@ -103,6 +99,23 @@ describe('The file hosts of a site', () => {
     const { fileHosts, originHost } = rulesAt(keys).settings;
     expect(fileHosts).toEqual(expected);
     if (expected) expect(originHost).toBe('$origin');
+  });
+
+  it.each([[['http://index.test', 'https://pypi.org']], [['https://pypi.org', 'http://index.test']]])(
+    'leave the Host of another origin in %j as it is',
+    (origin) => {
+      const { fileHosts, originHost } = rulesAt({ preset: 'pypi', origin }).settings;
+      expect([fileHosts, originHost]).toEqual([['https://files.pythonhosted.org'], undefined]);
+    },
+  );
+
+  it('are reported as open unless `authorize` covers the whole site', () => {
+    const warningOf = (keys: object) => siteWarnings([siteOf({ fileHosts: ['files.test'], ...keys })]).join();
+    expect(warningOf({ authorize: 'origin' })).toContain('fileHosts has no effect');
+    for (const path of [['/simple/*'], ['/*', '!*.whl']])
+      expect(warningOf({ rules: [{ path, authorize: 'origin' }] })).toMatch(
+        /every client can read .*\/_files\/.*fileHosts = \[\]/,
+      );
   });
 
   it('need a public URL for cargo, which a certificate implies', () => {
