@@ -12,7 +12,7 @@ import {
 } from './effective-rules.ts';
 import { isCanonicalKey } from './key.ts';
 import { type KeyedSite, keyingOf } from './keying.ts';
-import { actsInOwnName } from './origins.ts';
+import { passesAuthorization } from './origins.ts';
 import { shortlistOf } from './rule-index.ts';
 
 /** What a rule does with a request instead of using the cache. */
@@ -69,12 +69,7 @@ function firstHolding(rules: readonly CompiledRule[], request: RuledRequest): Co
 /** Whether the client's Authorization shapes the origin's response. */
 function sendsCredentials({ settings }: EffectiveRules, { raw }: RuledRequest): boolean {
   for (let at = 0; at < raw.length; at += 2) {
-    if (isNamed(raw[at]!, 'authorization'))
-      return (
-        settings.requestHeaders?.authorization === undefined &&
-        !settings.authorize &&
-        !actsInOwnName(settings)
-      );
+    if (isNamed(raw[at]!, 'authorization')) return passesAuthorization(settings);
   }
   return false;
 }

@@ -14,6 +14,7 @@ import { endToEnd } from '../semantics/fields.ts';
 import {
   asWhole,
   hasPersonalCookies,
+  sharingStatusOf,
   unkeyedNames,
   withImpliedVary,
   withRuledVary,
@@ -121,7 +122,7 @@ export class ShadowFills {
     const isAnonymous = lacksCookies || unkeyedNames(request.lines, received).length > 0;
     const variesByCookie =
       lacksCookies && fetched.policy.names.includes('cookie') && hasPersonalCookies(request.lines, []);
-    const isUsable = !isAnonymous || (fetched.status < 300 && !variesByCookie);
+    const isUsable = !isAnonymous || (sharingStatusOf(fetched) < 300 && !variesByCookie);
     const isStored = isUsable && !whyNotStored(shared, fetched.policy);
     if (isStored) await this.#store(shadowed, shared, fetched);
     else if (isAnonymous) {

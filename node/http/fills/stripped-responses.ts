@@ -11,6 +11,7 @@ import type { OriginResponse } from '../origins/origin.ts';
 import type { CachePolicy } from '../semantics/cache-policy.ts';
 import { firstOf, withoutFields } from '../semantics/fields.ts';
 import { statedRangeIn } from '../semantics/ranges.ts';
+import { sharingStatusOf } from '../semantics/variants.ts';
 
 // A request that has lost its cookies may get a login form in place of its file. So its client gets that response only if
 // any client could have got it as a hit, and if it equals what the marker expects (`misses/markers.ts`). Otherwise the
@@ -34,7 +35,7 @@ export async function validated(
     firstOf(headers, 'set-cookie') !== undefined &&
     !resolved.effectiveRules.settings.ignore?.includes('set-cookie');
   const cookiesMatter = isPersonal && (policy.names.includes('cookie') || needsCookies(resolved, policy));
-  const isUsable = status < 300 && !policy.refusal && !startsSession && !cookiesMatter;
+  const isUsable = sharingStatusOf(received) < 300 && !policy.refusal && !startsSession && !cookiesMatter;
   const response = isUsable && expected ? await measured(received, expected.length) : received;
   if (isUsable && response && (!expected || matches(expected.fingerprint, response)))
     return { ...response, headers: withoutFields(headers, 'set-cookie') };

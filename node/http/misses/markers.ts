@@ -15,7 +15,7 @@ import type { OriginResponse } from '../origins/origin.ts';
 import type { CachePolicy } from '../semantics/cache-policy.ts';
 import { bornAtOf } from '../semantics/cache-policy.ts';
 import { hasValidator } from '../semantics/validators.ts';
-import { hasPersonalCookies, unknownPartOf } from '../semantics/variants.ts';
+import { hasPersonalCookies, sharingStatusOf, unknownPartOf } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
 
 // How clients with sessions fill the cache. A login check often stands in front of a file that calls itself public, so the
@@ -94,7 +94,7 @@ export class MarkerKeeper {
     const hasCookies = request.cookies.length > 0;
     const mayBeShared =
       hasCookies &&
-      response.status < 300 &&
+      sharingStatusOf(response) < 300 &&
       until > receivedAt &&
       request.sessionCookies.length <= COOKIES_MAX &&
       String(names).length <= NAMES_LENGTH_MAX &&

@@ -3,7 +3,7 @@ import type { StoredResponse } from '../cache/stored-response.ts';
 import { stripsCookies } from '../fills/stripped-responses.ts';
 import { isUnlocked, type UrlRecord } from '../fills/url-records.ts';
 import { hasUnkeyedCookies, isWithheld } from '../semantics/cache-policy.ts';
-import { hasPersonalCookies, unknownPartOf } from '../semantics/variants.ts';
+import { hasPersonalCookies, sharingStatusOf, unknownPartOf } from '../semantics/variants.ts';
 import type { Finding } from './markers.ts';
 
 /**
@@ -16,7 +16,7 @@ import type { Finding } from './markers.ts';
 export type MissForm = 'unchanged' | 'alone' | 'reduced' | 'stripped' | 'compared' | 'unproven';
 
 /** The stored response that a request selects. */
-export type Selection = Pick<StoredResponse, 'names' | 'status'> | undefined;
+export type Selection = Pick<StoredResponse, 'names' | 'status' | 'headers'> | undefined;
 
 /** Decides the form of a miss. If that depends on the marker, which is on disk, returns the rest of the decision. */
 export function planCrossing(
@@ -45,7 +45,7 @@ export function planCrossing(
     if (!losesCookies) return marker?.withheld.length || record.wasReusable ? 'reduced' : 'unchanged';
     const names = stored?.names ?? record.varyNames ?? [];
     if (losesPersonalCookies(requested) && names.includes('cookie')) return 'unchanged';
-    const isShared = stored ? stored.status < 300 : record.wasReusable && !record.whyUncacheable;
+    const isShared = stored ? sharingStatusOf(stored) < 300 : record.wasReusable && !record.whyUncacheable;
     const isRuled = stripsCookies(resolved);
     if (isPaused && (marker || !isShared)) return request.sessionCookies.length > 0 ? 'alone' : 'unchanged';
     if (isRuled && (!marker || marker.isMatched || isShared)) return 'stripped';

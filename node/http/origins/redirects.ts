@@ -199,7 +199,8 @@ function isMirrored(attempt: Attempt, url: URL): boolean {
   );
 }
 
-function isRefused(headers: Fields): boolean {
+/** Whether the headers forbid a shared cache to store their response. */
+export function isRefused(headers: Fields): boolean {
   const { directives } = cacheControlOf(headers);
   return directives.has('no-store') || directives.unqualified('private');
 }

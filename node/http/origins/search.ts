@@ -1,12 +1,16 @@
 import { hash } from 'node:crypto';
 import { memoized } from '../../../protocol/core/memoized.ts';
-import { cacheControlOf, markPrivate } from '../semantics/cache-control.ts';
+import { passesAuthorization } from '../../../protocol/sites/origins.ts';
+import { isDeclaredPublic, markPrivate } from '../semantics/cache-control.ts';
 import { formatDate, parseDate } from '../semantics/date.ts';
 import { type Fields, firstOf, linesOf, membersOf, withoutFields } from '../semantics/fields.ts';
 import { hasStrongValidator, parseTags } from '../semantics/validators.ts';
+import { AFTER_404_FIELD } from '../semantics/variants.ts';
+import { SCHEME_FIELD } from '../semantics/vary.ts';
 import { isRepeatable, type Routed } from './attempt.ts';
 import { discard } from './bodies.ts';
 import type { OriginResponse } from './origin.ts';
+import { anonymous, isRefused, OF_HOST } from './redirects.ts';
 
 // The next origin after a 404 (`nextAfter404`). The origins then have different files, and an earlier one owns each name
 // that it has.
@@ -17,12 +21,17 @@ import type { OriginResponse } from './origin.ts';
 // Two origins may have different files with the same ETag or date. So the entity tags of each later origin get its mark,
 // and conditions are translated back. A revalidation or a slice can then match only where its version came from, at
 // every PoP and without any memory.
+//
+// The company's server also hides its names behind a 404 from clients without a token. So the mirror's response is shared
+// only as that 404 would be, or an employee would get the stranger's code as a hit. The mirror never sees the token.
 
 /** The end of a marked entity tag: `e` for the origin's own tag, or `d` for its Last-Modified, and the mark of the origin. */
 const MARKED = /^(W\/)?"(.*)-([ed])\.([\da-f]{12})"$/;
 const TAG_FIELDS = ['if-none-match', 'if-match', 'if-range'];
 /** Matches no version at any origin. */
 const NO_TAG = '"-e.000000000000"';
+/** What a later origin needs for its links and for CORS. None names the client. */
+const OF_URL = new Set([SCHEME_FIELD, 'x-forwarded-host', 'origin']);
 
 const markOf = memoized((origin) => hash('sha256', origin).slice(0, 12));
 
@@ -36,18 +45,26 @@ export async function search(request: Routed, send: SendTo): Promise<OriginRespo
   for (let index = 0; ; index += 1) {
     const origin = origins[index] ?? first;
     const mark = origin === first ? undefined : markOf(origin);
-    const response = await send(origin, { ...request, headers: conditionsFor(mark, request.headers) });
+    const headers = mark === undefined ? request.headers : withoutCredentials(request);
+    const response = await send(origin, { ...request, headers: conditionsFor(mark, headers) });
     if (response.status !== 404 || index + 1 >= origins.length)
-      return mark === undefined ? response : { ...response, headers: after(passed, marked(mark, response)) };
+      return mark === undefined
+        ? response
+        : { ...response, headers: after(request, passed, marked(mark, response)) };
     passed.push(response.headers);
     discard(response);
   }
 }
 
+const withoutCredentials = (request: Routed): Fields => [
+  ...anonymous(request),
+  ...request.headers.filter(([name]) => OF_URL.has(name)),
+];
+
 function originsFor(request: Routed): readonly string[] {
-  const { origins, fills, headers, signIn } = request;
-  // A write or a sign-in is meant for the operator's own server, not for a mirror behind it.
-  if (!isRepeatable(request) || signIn) return origins.slice(0, 1);
+  const { origins, fills, headers, signIn, upgrade } = request;
+  // A write, a sign-in or a WebSocket is meant for the operator's own server, not for a mirror behind it.
+  if (!isRepeatable(request) || signIn || upgrade) return origins.slice(0, 1);
   // Only a slice may skip origins. The If-Range of any other request may be a client's, which must not choose.
   const version = fills === 'slice' ? firstOf(headers, 'if-range') : undefined;
   if (version === undefined) return origins;
@@ -97,12 +114,20 @@ function marked(mark: string, { status, headers, receivedAt }: OriginResponse): 
   return [...withoutFields(headers, 'etag'), ['etag', tag]];
 }
 
-/** An origin may hide a file from some clients behind a 404. What follows it is then only for the same clients. */
-function after(passed: readonly Fields[], headers: Fields): Fields {
+/** Returns the headers of a later origin's response, which is only for the clients that may share the `passed` 404s. */
+function after({ headers: sent, settings }: Routed, passed: readonly Fields[], headers: Fields): Fields {
+  const own = withoutFields(headers, ...OF_HOST);
+  const [first] = passed;
+  if (!first) return own;
   const vary = membersOf(passed.flatMap((fields) => linesOf(fields, 'vary'))).filter(
     (name) => !/^accept-encoding$/i.test(name),
   );
-  const varied: Fields = vary.length > 0 ? [...headers, ['vary', vary.join(', ')]] : headers;
-  const isPersonal = passed.some((fields) => cacheControlOf(fields).directives.unqualified('private'));
-  return isPersonal ? markPrivate(varied) : varied;
+  const limited: Fields = [
+    ...own,
+    ...(vary.length > 0 ? [['vary', vary.join(', ')] as const] : []),
+    [AFTER_404_FIELD, '?1'],
+  ];
+  // Let only the origin that has seen a client's token declare the response public.
+  const hasToken = firstOf(sent, 'authorization') !== undefined && passesAuthorization(settings);
+  return passed.some(isRefused) || (hasToken && !isDeclaredPublic(first)) ? markPrivate(limited) : limited;
 }

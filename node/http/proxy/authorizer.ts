@@ -14,7 +14,7 @@ import type { Fields } from '../semantics/fields.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { expiryOf, isPresigned } from '../semantics/signatures.ts';
-import { FACTS, nameOf } from '../semantics/variants.ts';
+import { FACTS, nameOf, sharingStatusOf } from '../semantics/variants.ts';
 import { originRequest, underRules } from './origin-request.ts';
 import { askOrigin, passedReply } from './pass.ts';
 
@@ -129,6 +129,8 @@ function authRequestFor({ request, resolved }: Exchange, whole: OriginRequest): 
 
 /** A redirect grants access only if it evidently hands out the content: as a presigned URL, or under its hash. */
 function isGranted(response: OriginResponse, { host, key, effectiveRules }: Resolved): boolean {
+  // Take no grant from a later origin, or a public file there would open the first one's private file of that name.
+  if (sharingStatusOf(response) === 404) return false;
   if (response.status === 200 || response.status === 206) return true;
   const target = targetOf(response, `http://${host}`);
   if (!target || target.host === host || !followsTo(effectiveRules.settings.follow, target)) return false;

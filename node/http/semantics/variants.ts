@@ -53,6 +53,13 @@ export interface ResponseHead {
   readonly headers: Fields;
 }
 
+/** Marks a response that a later origin has sent after an earlier one's 404 (`origins/search.ts`). */
+export const AFTER_404_FIELD = 'presage-after-404';
+
+/** Returns the status that decides who may share a response. A 404 before it may have hidden another file from its client. */
+export const sharingStatusOf = ({ status, headers }: ResponseHead): number =>
+  firstOf(headers, AFTER_404_FIELD) === undefined ? status : 404;
+
 /** Returns the head of a 206 or 304 as that of the whole response. */
 export const asWhole = ({ status, headers }: ResponseHead): ResponseHead => ({
   status: status === 206 || status === 304 ? 200 : status,
@@ -129,13 +136,14 @@ export function mayServeCommon(
   response: ResponseHead,
   names: readonly string[],
 ): boolean {
-  if (TURNING_AWAY.has(response.status)) {
+  const status = sharingStatusOf(response);
+  if (TURNING_AWAY.has(status)) {
     if (hasPersonalCookies(lines, names)) return false;
     if (!names.includes('authorization') && lines('authorization').length > 0) return false;
   }
   // The origin's `Vary: Cookie` takes precedence over a preset.
   if (names.includes('cookie') && lines(FACTS.presetCookies).length > 0) return false;
-  if (response.status >= 300 && unknownOf(lines, names).length > 0) return false;
+  if (status >= 300 && unknownOf(lines, names).length > 0) return false;
   return mismatchesOf(lines, response, names).length === 0;
 }
 

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { readSite } from '../../../../node/cluster/site-toml.ts';
 import { createOrigin } from '../../../../node/http/origins/client.ts';
 import type { OriginClient, OriginRequest } from '../../../../node/http/origins/origin.ts';
@@ -6,7 +6,10 @@ import { firstOf } from '../../../../node/http/semantics/fields.ts';
 import { systemClock } from '../../../../node/platform/clock.ts';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import { effectiveRulesOf } from '../../../../protocol/sites/effective-rules.ts';
-import { FileOrigin } from '../../../support/file-origin.ts';
+import { siteWarnings } from '../../../../protocol/sites/warnings.ts';
+import { http } from '../../../e2e/daemon.ts';
+import { startEdge } from '../../../support/edge-under-test.ts';
+import { FileOrigin, MIB } from '../../../support/file-origin.ts';
 import { CountingMetrics, silentLog } from '../../../support/step-clock.ts';
 
 const MODIFIED = 'Mon, 05 Jan 2026 10:00:00 GMT';
@@ -86,6 +89,70 @@ describe('nextAfter404', () => {
     const { headers } = await get();
     expect(headers).toContainEqual(['vary', 'Cookie']);
     expect(headers).toContainEqual(['cache-control', expect.stringContaining('private')]);
+  });
+
+  /** Starts an edge. Returns a function that reads the first bytes of `/a`. */
+  async function behindEdge(keys: object = {}) {
+    const { rules } = siteOf({ origin: urls, nextAfter404: true, ...keys });
+    const edge = await startEdge({
+      origin: urls[0] ?? '',
+      site: { ...(rules && { rules }) },
+      options: { maxObjectBytes: 2 * MIB },
+    });
+    onTestFinished(() => edge.close());
+    return async (headers = {}) =>
+      String((await http({ url: `${edge.url}/a`, headers })).body.subarray(0, 3));
+  }
+
+  it.each([
+    ['authorization', 6, {}],
+    ['authorization', 9 * MIB, {}],
+    ['authorization', 6, { authorize: 'origin' }],
+    ['cookie', 6, {}],
+    ['cookie', 6, { stripCookies: true }],
+    ['private-token', 6, {}],
+  ])('keeps what follows a 404 from a client with %s: %i bytes, %j', async (name, size, keys) => {
+    own.put('/a', Buffer.alloc(size, 'own'));
+    mirror.put('/a', Buffer.alloc(size, 'mirror'));
+    own.refuse = (headers) => (headers[name] ? undefined : [404]);
+    const employee = { [name]: 'a=1' };
+    const read = await behindEdge(keys);
+    expect([await read(), await read()]).toEqual(['mir', 'mir']);
+    if (size < MIB && !('authorize' in keys)) expect(mirror.sent).toHaveLength(1);
+    expect([await read(employee), await read(employee)]).toEqual(['own', 'own']);
+    const cold = await behindEdge(keys);
+    expect([await cold(employee), await cold(employee)]).toEqual(['own', 'own']);
+    if ('authorize' in keys) expect(await cold()).toBe('mir');
+  });
+
+  it('stores nothing after a 404 for one token, or with no-store', async () => {
+    mirror.fields = { 'cache-control': 'public, max-age=60' };
+    own.refuse = ({ authorization }) => [authorization ? 404 : 401];
+    const read = await behindEdge();
+    expect([await read({ authorization: 'Bearer a' }), await read()]).toEqual(['mir', '']);
+    own.refuse = () => [404, { 'cache-control': 'no-store' }];
+    expect([await read(), await read(), mirror.sent.length]).toEqual(['mir', 'mir', 3]);
+  });
+
+  it('gives a later origin no credentials, and takes no cookie from it', async () => {
+    mirror.fields = { 'set-cookie': 'session=theirs' };
+    const requestHeaders = { 'x-key': 'secret', 'user-agent': 'secret' };
+    const site = siteOf({ origin: urls, nextAfter404: true, requestHeaders });
+    const sent = { ...requestHeaders, authorization: 'secret', cookie: 'secret', 'private-token': 'secret' };
+    const { text, headers } = await get({ ...sent, accept: 'text/html' }, { site });
+    expect(own.requests).toMatchObject([sent]);
+    expect(mirror.requests).toMatchObject([{ accept: 'text/html' }]);
+    expect(JSON.stringify(mirror.requests)).not.toContain('secret');
+    expect([text, firstOf(headers, 'set-cookie')]).toEqual(['mirror', undefined]);
+  });
+
+  it('lets no rule turn the list into one for failover unnoticed', () => {
+    const under = (rule: object) =>
+      siteOf({ origin: urls, nextAfter404: true, rules: [{ path: ['/acme-*'], ...rule }] });
+    expect(() => under({ nextAfter404: false })).toThrow(`write origin = "${urls[0]}"`);
+    expect(siteWarnings([under({ origin: urls })]).join()).toMatch(/rule-1: .*Add nextAfter404 = true/);
+    const stated = [true, false].map((nextAfter404) => under({ origin: urls, nextAfter404 }));
+    expect(siteWarnings([...stated, under({ origin: urls[0] })])).toEqual([]);
   });
 
   it('invalidates stored responses when it is switched, or the order changes', () => {
