@@ -96,7 +96,7 @@ export class BodyReader<Bytes extends Piece> {
           if (!this.#sources.mayContinue(failure)) throw error;
           const last = failures <= FAILURES_MAX ? await this.#replace(failure) : failure;
           if (last && error !== STALLED) throw last;
-          // Without a replacement, a slow source keeps its chance.
+          // If no replacement was found, wait for the slow source from now on.
           hasChoice = !last;
         }
       }
@@ -115,7 +115,7 @@ export class BodyReader<Bytes extends Piece> {
         if ((await this.#sources.pause?.(ms, tried.pausedMs)) === false) return failure;
       }
       const version = this.#version;
-      // Some origins fail any request with a range.
+      // Make the last attempt without a range, because some origins fail any request that has one.
       const isLast = !version || tried.servers === SERVERS_MAX || tried.failures === FAILURES_MAX - 1;
       const range: Fields = isLast
         ? []
@@ -132,7 +132,7 @@ export class BodyReader<Bytes extends Piece> {
         offer?.close?.();
         failure = coded(error, 'ORIGIN_UNREACHABLE');
       }
-      // Only another version justifies a search among the servers.
+      // Try further servers only after another version. Other failures have a limit of their own.
       if (failure.code === 'ORIGIN_CHANGED')
         tried.servers = Math.max(
           tried.servers + 1,
@@ -177,11 +177,11 @@ export class BodyReader<Bytes extends Piece> {
       (offered.end === known.end || model.length === undefined);
     if (!sent || !isAlike) return false;
     const end = this.#at - known.start;
-    // A client could join its range with others that it has, so equal bytes alone prove nothing about a range.
+    // Require equal validators for a range, not just equal bytes, because a client could join it with other ranges.
     const isRange = sent.length < end || this.#end < known.end;
     if (isRange && preferredValidator(offer.headers) !== preferredValidator(model.headers)) return false;
     const [comparison, again] = [sent.comparison(), new BodyChecksum()];
-    // A checksum serves one comparison.
+    // Drop the checksum, because the comparison uses it up.
     this.#sent = undefined;
     for await (const piece of bytesOf(offer.read(end - sent.length, end, false))) {
       comparison.add(piece);
@@ -219,7 +219,7 @@ export function forwardOnly<Bytes extends Piece>(
       const { value } = result;
       const [from, to] = [Math.min(value.length, wanted - at), Math.min(value.length, end - at)];
       if (to === value.length) [next, at] = [undefined, at + to];
-      // Only a body that is read to its end leaves the connection usable.
+      // Read the body to its end, or its connection could not be reused.
       if (at === length) await pieces.next().catch(() => undefined);
       wanted += to - from;
       if (from < to) yield to - from === value.length ? value : (value.subarray(from, to) as Bytes);

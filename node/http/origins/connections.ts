@@ -119,7 +119,7 @@ export class ServerConnections {
         const { body } = response;
         observe();
         if (body instanceof Readable) abortIfSilent(body, this.#options.bodyTimeoutMs);
-        // Event streams have their own limit. Otherwise, a few hundred subscribers would block all misses.
+        // Release an event stream's slot, or a few hundred subscribers would block all misses. It has its own limit.
         if (response.body.whole || body.destroyed || hasEvents(response.headers)) release();
         else body.once('close', release);
         return response;
@@ -235,7 +235,7 @@ export class ServerConnections {
   }
 
   #poolOf(server: Server): OriginPool {
-    // A connection must not serve a request that would have checked its address or certificate differently.
+    // Key pools by TLS settings too, so that no request reuses a connection that was checked under other ones.
     const { url, tls, named } = server;
     const key = tls || named ? [url, named, tls?.name, tls?.ca].join(' ') : url;
     const known = this.#pools.get(key);

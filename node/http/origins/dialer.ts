@@ -69,13 +69,13 @@ export class OriginDialer {
    */
   isUnchangedSince(time: number): boolean {
     if (performance.now() >= this.#known.at + LOOKUP_MS) this.#lookUp().catch(ignore);
-    // Some origins name other addresses in each response.
+    // Keep young connections in any case, because some origins have other addresses in each DNS response.
     return this.#known.since <= time || performance.now() < time + LOOKUP_MS;
   }
 
   /** Shares a lookup in progress. Node runs only a few at a time, so those of a crowd would exceed the timeout. */
   #lookUp(): Promise<string[]> {
-    // A lookup that hangs must not fail the connections of later requests.
+    // Join only a recent lookup, so that one that hangs does not fail the connections of later requests.
     if (this.#lookup && performance.now() < this.#known.at + SHARED_LOOKUP_MS) return this.#lookup;
     const lookup = this.#resolve().finally(() => {
       if (this.#lookup === lookup) this.#lookup = undefined;
@@ -124,7 +124,7 @@ export class OriginDialer {
     if (!this.#proxy) await once(plain.on('error', ignore), 'connect', { signal });
     plain.setNoDelay().setKeepAlive(true, PROBE_MS);
     const socket = isSecure ? await this.#secure(plain, protocol, signal) : plain;
-    // A port forwarder accepts connections even if its server is down.
+    // Mark an address that closes without a byte. A port forwarder accepts connections even if its server is down.
     const closed = () => socket.bytesRead === 0 && this.#mute.set(address, performance.now() + MUTE_MS);
     return socket.once('end', closed).once('error', closed);
   }

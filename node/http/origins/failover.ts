@@ -115,7 +115,7 @@ export class Failover {
       return true;
     };
     const { isSkipped, hangs, responseMs = 0 } = this.#health.of(origin);
-    // A probe continues without its client, or an origin that has become slower could never return.
+    // Do not abort a probe when its client moves on, or an origin that has become slower could never return.
     const stopWatching =
       isSkipped && hangs
         ? this.#deps.clock.after(PROBE_MS + responseMs, leave)

@@ -135,7 +135,7 @@ export class GrpcSessions {
       aged ??= setInterval(retireIfOld, Math.min(maxAgeMs, LOOKUP_MS));
       resolve(session);
     });
-    // Only TCP probes a silent connection, because gRPC servers punish PINGs.
+    // Close an idle session, but send no PING on a silent one: gRPC servers punish it, and TCP probes it anyway.
     session.on('timeout', () => (connection.calls === 0 ? session.close() : session.setTimeout(keepAliveMs)));
     session.setTimeout(keepAliveMs);
     session.on('error', reject).once('close', () => {

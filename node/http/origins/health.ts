@@ -189,7 +189,7 @@ export class OriginHealth {
     return new Promise<OriginResponse>((resolve) => resolve(send())).then(responded, (error) => {
       cancel();
       const failure = coded(error);
-      // Any client can send a gRPC call to a healthy origin that does not speak HTTP/2.
+      // Do not count a failed gRPC call, which any client can send to a healthy origin that does not speak HTTP/2.
       if (isGrpc && failure.data.proxyStatus !== 'connection_refused') throw error;
       if (UNREACHABLE.has(failure.code)) {
         failed(failure.code, failure.code === 'ORIGIN_TIMEOUT');

@@ -55,7 +55,7 @@ function editingOf(
       if (/^[^;]*json/i.test(type)) return jsonEditor('files.url', relink);
       return /^[^;]*html/i.test(type) ? pageEditor(relink) : undefined;
     };
-  // cargo accepts no relative URL.
+  // Edit `config.json` only if the public URL is known, because cargo accepts no relative one.
   if (!publicUrl || !path.endsWith('/config.json')) return undefined;
   return () => jsonEditor('dl', (link) => relink(link)?.replace(/^/, publicUrl));
 }

@@ -68,7 +68,7 @@ function clientReference(reference: string, attempt: Attempt): string {
   const isUpgrade = url.protocol === 'https:' && server.url.startsWith('http:');
   const scheme = firstOf(attempt.headers, SCHEME_FIELD) ?? 'http';
   if (isUpgrade && scheme === 'http') return `https://${hostName(clientHost)}${path}`;
-  // The origin wants this very request over TLS. Through this PoP, the client would be redirected forever.
+  // Keep a redirect of this very request to TLS as it is. Rewritten to this PoP, it would loop forever.
   if (isUpgrade && attempt.method === 'GET' && rest === attempt.path) return reference;
   return `${scheme}://${clientHost}${path}`;
 }
@@ -80,7 +80,7 @@ function withClientPath(reference: string, attempt: Attempt): string {
   if (authority === undefined || (!basePath && !settings.rewrite)) return reference;
   if (authority === '') {
     const path = clientTarget(rest, clientHost, attempt);
-    // Browsers would read a second slash as the start of a host.
+    // Never return a path that starts with two slashes, which browsers would read as a host.
     return path === undefined || /^\/[/\\]/.test(path) ? reference : path;
   }
   const url = URL.parse(authority, server.url);
@@ -126,7 +126,7 @@ function withOriginDestination(attempt: Attempt): Attempt {
       : authority;
   if (!basePath && !settings.rewrite && !effectiveRulesOf(site, clientHost, rest).settings.rewrite)
     return start === authority ? attempt : withField(attempt, 'destination', start + rest);
-  // Some servers ignore the host, so the path is translated for any.
+  // Translate the path whatever its host, because some servers ignore the host.
   const { path, verbatim, isAmbiguous } = requestedTarget(clientHost, escapeBytes(rest), VERBATIM);
   if (isAmbiguous)
     checkReadings(site, clientHost, path, { method: attempt.method, query: '', address: '', raw: [] });
@@ -157,7 +157,7 @@ function isInternal({ host, hostname, port }: URL, attempt: Attempt): boolean {
   const origins = attempt.origins.map((origin) => new URL(origin));
   const sentHost = attempt.host.toLowerCase();
   const names = [hostName(sentHost), server.tls?.name, ...origins.map((origin) => origin.hostname)];
-  // nginx combines the name in Host with the port on which it listens.
+  // Accept any origin's port with these names, because nginx combines the name in Host with its listening port.
   const isOwnPort = port === '' || origins.some((origin) => origin.port === port);
   return host === sentHost || (names.includes(hostname) && isOwnPort);
 }

@@ -56,7 +56,7 @@ export class Redirects {
       : this.#send(attempt);
 
   async #fetch(attempt: Attempt): Promise<OriginResponse> {
-    // Only a slice names its version. Any other request could get purged content from an old target.
+    // Reuse a target only for a slice, which names its version. Other requests could get purged content from it.
     const known = attempt.fills === 'slice' ? this.#targets.get(keyOf(attempt)) : undefined;
     if (known && this.#clock.monotonic() < known.until && mayFollow(attempt, known.url)) {
       const response = await this.#hop(attempt, known.url).catch(() => undefined);

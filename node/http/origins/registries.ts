@@ -59,9 +59,9 @@ export class Registries {
 
   async fetch(attempt: Attempt, secret: string | undefined): Promise<OriginResponse> {
     const path = withoutQuery(attempt.path);
-    // Some registries issue no token without a repository.
+    // Answer the ping here, because some registries issue no token without a repository.
     if (isPing(attempt)) return ownResponse(200, PING, '{}', this.#clock.now());
-    // The client would get a token with the rights of this PoP.
+    // Hide the token service, or the client would get a token with the rights of this PoP.
     if (!attempt.fills && isTokenService(comparablePath(path.slice(attempt.basePath.length))))
       return ownResponse(404, [], '', this.#clock.now());
     const password = secret && this.#secrets.valueOf({ kind: 'registry', secret });
@@ -95,7 +95,7 @@ export class Registries {
       response = await send(login);
     }
     if (secret && response.status === 403 && /^basic/i.test(login?.challenge ?? '')) {
-      // Only the body tells an expired password from a forbidden repository. A refused GET is no pull.
+      // Repeat as GET: only the body tells an expired password from a forbidden repository. A refusal costs no pull.
       if (attempt.method === 'HEAD' || codingOf(response.headers) !== 'identity') {
         discard(response);
         response = await send(login, withField({ ...attempt, method: 'GET' }, 'accept-encoding', 'identity'));
@@ -113,7 +113,7 @@ export class Registries {
       discard(response);
       throw this.#secrets.refused(secret, 'status 401');
     }
-    // After a challenge, the client would send its own credentials, which never reach the registry.
+    // Send 403, because after a challenge the client would send its own credentials, which never reach the registry.
     return {
       ...response,
       status: 403,
@@ -130,7 +130,7 @@ export class Registries {
     if (/^basic/i.test(challenge))
       return basic ? { authorization: basic, until: Number.POSITIVE_INFINITY } : undefined;
     const url = tokenUrl(challenge, attempt);
-    // Other requests wait for this token, so it must outlive the client that caused it.
+    // Drop the client's signal, because other requests wait for this token too.
     const { signal: _signal, queued: _queued, ...shared } = elsewhere(attempt, url);
     const response = await this.#send({
       ...shared,
@@ -178,7 +178,7 @@ function tokenUrl(challenge: string, { server, path, clientHost }: Attempt): URL
   const service = parameters.get('service');
   if (service) url.searchParams.set('service', service);
   const repository = REPOSITORY.exec(withoutQuery(path))?.[1];
-  // Clients do not rely on the challenge for the scope, so some registries state none.
+  // Derive a missing scope from the path. Clients do so too, so some registries state none.
   const scopes = parameters.get('scope') || (repository && `repository:${repository}:pull`);
   for (const scope of scopes?.split(' ') ?? []) url.searchParams.append('scope', scope);
   return url;

@@ -24,7 +24,7 @@ export const resuming =
     if (origins.length <= 1 || method !== 'GET' || body || signIn) return send(request);
     return send(request).then((response) => {
       const isStrong = hasStrongValidator(response.headers, response.receivedAt);
-      // A personal response may be due to a link that works only once.
+      // Resume only public responses, because a personal one may come from a link that works only once.
       if (response.body.whole || !rangeIn(response)?.end || !isStrong || !isPublic(response)) return response;
       return continuedResponse(response, {
         clock,
@@ -73,7 +73,7 @@ export function continuedResponse(first: OriginResponse, how: Continuation): Ori
     close: () => response.body.destroy(),
   });
   const sources: Sources<Buffer> = {
-    // A new subscriber would not get the same events.
+    // Never resume an event stream, because a new subscriber would not get the same events.
     mayContinue: (failure) => !hasEvents(first.headers) && how.mayContinue(failure),
     async next(range) {
       if (body.destroyed || attempts++ >= how.attempts) return undefined;
@@ -81,7 +81,7 @@ export function continuedResponse(first: OriginResponse, how: Continuation): Ori
         range.length > 0 ? [...withoutFields(headers, ...NARROWING), ...range] : headers,
       );
       responses.push(response);
-      // Its bytes are stored under the head of the first, so an equal start is not enough.
+      // Require a 206 or the same validator, not just an equal start: the bytes are stored under the first head.
       const isAlike =
         isShareable(response) === isShareable(first) &&
         (response.status === 206 ||

@@ -67,7 +67,7 @@ export class Buckets {
   async #isFolder(attempt: Attempt, access: Access): Promise<boolean> {
     const { site, clientHost, basePath, settings } = attempt;
     const path = attempt.path.slice(basePath.length);
-    // Browsers would read a second slash as the start of a host.
+    // Redirect no path that starts with two slashes, which browsers would read as a host.
     if (settings.rewrite || /^\/[/\\]|\.[a-z]\w*$/i.test(path)) return false;
     const { rewritten } = effectiveRulesOf(site, clientHost, `${path}/`);
     if (!rewritten || rewritten.endsWith('/')) return false;
@@ -83,7 +83,7 @@ export class Buckets {
   async #read(attempt: Attempt, access: Access): Promise<OriginResponse> {
     const { secret, region } = access;
     let response = await this.#signed(attempt, access);
-    // Another origin responds sooner.
+    // Retry only if there is no other origin, which would respond sooner.
     for (const pauseMs of attempt.origins.length > 1 ? [] : PAUSES_MS) {
       if ((response.status !== 500 && response.status !== 503) || firstOf(response.headers, 'retry-after'))
         break;
@@ -149,7 +149,7 @@ function hasRulesOfBlanks({ site, clientHost, basePath, path, settings }: Attemp
 
 /** Responds as the website endpoint of S3 does. */
 function redirectToFolder({ path, clientHost, settings }: Attempt, missing: OriginResponse): OriginResponse {
-  // With the client's host, the redirect is not followed by this PoP.
+  // Under `follow`, name the client's host, so that this PoP does not follow the redirect itself.
   const location = `${settings.follow ? `//${clientHost}` : ''}${path}/`;
   const kept = missing.headers.filter(([name]) => !name.startsWith('content-'));
   return ownResponse(
@@ -173,7 +173,7 @@ function withoutDefaultOfGoogle(response: OriginResponse): OriginResponse {
 
 /** Returns a path encoded as S3 does when it checks a signature. */
 function objectPath(path: string): string {
-  // S3 reads an encoded slash as a slash, which the rules for paths do not.
+  // Refuse an encoded slash, which S3 reads as a slash although the rules for paths do not.
   if (path.endsWith('/') || /%2f/i.test(path)) throw notAnObject();
   return path.replace(/%[0-9a-f]{2}|[^\w.~/-]/gi, (found) => {
     const code = found.length === 1 ? found.charCodeAt(0) : Number.parseInt(found.slice(1), 16);

@@ -65,7 +65,7 @@ function originsFor(request: Routed): readonly string[] {
   const { origins, fills, headers, signIn, upgrade } = request;
   // A write, a sign-in or a WebSocket is meant for the operator's own server, not for a mirror behind it.
   if (!isRepeatable(request) || signIn || upgrade) return origins.slice(0, 1);
-  // Only a slice may skip origins. The If-Range of any other request may be a client's, which must not choose.
+  // Let only a slice's If-Range select the origin. That of another request may come from a client.
   const version = fills === 'slice' ? firstOf(headers, 'if-range') : undefined;
   if (version === undefined) return origins;
   const mark = MARKED.exec(version)?.[4];

@@ -178,10 +178,10 @@ export class OriginConnection implements ResponseSink {
     try {
       used = this.#parser?.push(bytes) ?? 0;
     } catch (error) {
-      // Bytes that begin no response are the late end of the previous one.
+      // On a reused connection, allow a retry: bytes that begin no response are the late end of the previous one.
       this.destroy(error, this.#isUnansweredReuse);
     }
-    // Bytes beyond the response would be taken for the next one, which another client gets.
+    // Do not reuse the connection after extra bytes, which another client would get as its response.
     if (used < bytes.length) this.#persists = false;
     if (call?.tunnel) this.#handOver(Buffer.from(bytes.subarray(used)));
     else if (!this.#call) this.#release();

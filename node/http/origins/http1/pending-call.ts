@@ -128,7 +128,7 @@ export class PendingCall {
     const { length = 0 } = this.#head ?? {};
     const isGathered = this.request.isForStore && length > PIECE_BYTES;
     const stream = new PulledBody({
-      // A stream of bytes would join its pieces in a new buffer.
+      // Use object mode, because a stream of bytes would join its pieces in a new buffer.
       objectMode: true,
       // Gather a piece only when the reader asks for it, so that a paused download holds none.
       highWaterMark: isGathered ? 0 : 1,

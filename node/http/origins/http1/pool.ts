@@ -89,7 +89,7 @@ export class Http1Pool implements ConnectionOwner {
       void this.#dial(new PendingCall(request, { resolve, reject }), serialized);
     };
     const isWary = !isRepeatable && this.#clock.monotonic() < this.#waryUntil;
-    // A token from a rule or a secret authenticates the connection too.
+    // Use a one-off connection for an NTLM or Negotiate token from a rule or secret, which authenticates all of it.
     if (!signIn && (isWary || request.upgrade || hasConnectionToken(request.headers))) {
       onNewConnection();
       return response;
@@ -109,7 +109,7 @@ export class Http1Pool implements ConnectionOwner {
   }
 
   #queue(queued: Queued): void {
-    // First, the event loop reads what has arrived on idle connections: their end, or bytes that must not be there.
+    // Send after the event loop has read the idle connections, which may have ended or received stray bytes.
     if (this.#queued.push(queued) === 1) setImmediate(this.#sendQueued);
   }
 

@@ -34,10 +34,10 @@ export function serialize(
   let framing = '';
   if (length === undefined) framing = 'transfer-encoding: chunked\r\n';
   else if (length > 0 || hasContent) framing = `content-length: ${length}\r\n`;
-  // A server may answer HEAD with a body, or take an unexpected body for the next request. A sign-in needs its
-  // connection all the same, and no other client would suffer.
+  // Close the connection after HEAD, which a server may answer with a body, and after an unexpected body, which it may
+  // take for the next request. A sign-in keeps it: it needs it, and no other client would suffer.
   const isPlain = (method !== 'HEAD' || signIn !== undefined) && (length === 0 || hasContent);
-  // If a server refuses an upload and the client sends it anyway, the server may read it as the next request.
+  // Also close after Expect. If a server refuses an upload that is sent anyway, it may read it as the next request.
   const expects = length !== 0 && headers.includes('expect');
   const persists = mayPersist && !expects && (isPlain || signIn?.lasts === true);
   const fields = fieldLines(at < 0 ? headers : headers.toSpliced(at, 2));
@@ -80,7 +80,7 @@ export function writeBody(
     socket.uncork();
     if (socket.writableNeedDrain) body.pause();
     watcher.progressed();
-    // The response may come before the stream reports its end.
+    // End at the stated length, because the response may come before the stream reports its end.
     if (written === length) end();
   };
   const end = () => {

@@ -62,7 +62,7 @@ const plainStatus = (_line: string, minor: string, status: string): string =>
 function repairedField(line: string): string[] {
   if (FRAMING_LINE.test(line)) return [line];
   if (NAMELESS_LINE.test(line)) return [];
-  // Applications decode cookies and URLs. In other fields, an escape would hide a directive such as `private`.
+  // Escape only in cookies and URLs, which applications decode. Elsewhere it would hide a directive such as `private`.
   const isDecoded = /^(?:set-cookie|location):/i.test(line);
   return [line.replace(CONTROL, (char) => (isDecoded ? encodeURIComponent(char) : ' '))];
 }
@@ -83,14 +83,14 @@ function strictHead(text: string): ParsedResponseHead | undefined {
     if (name === 'content-length') {
       if (!LENGTH.test(value) || Number(value) !== (length ?? Number(value)))
         throw malformed('invalid or conflicting Content-Length');
-      // Clients refuse a repeated length, even an equal one.
+      // Remove a repeated length, because clients refuse even an equal one.
       if (length !== undefined) {
         fields.splice(at, 2);
         at -= 2;
       }
       length = Number(value);
     } else if (name === 'transfer-encoding') {
-      // No request offers another coding (RFC 9112 §7.4).
+      // Accept only `chunked`, because no request offers another coding (RFC 9112 §7.4).
       if (isChunked || value.toLowerCase() !== 'chunked') throw malformed('unsupported Transfer-Encoding');
       isChunked = true;
     } else if (name === 'connection') options += `,${value}`;
@@ -102,7 +102,7 @@ function strictHead(text: string): ParsedResponseHead | undefined {
   // HTTP/1.0 has no chunks, so the framing of such a response is ambiguous (RFC 9112 §6.1).
   const staysOpen = !named.includes('close') && (!isOld || (named.includes('keep-alive') && !isChunked));
   const status = Number(text.slice('HTTP/1.1 '.length, 'HTTP/1.1 200'.length));
-  // Some servers send the body that such a head announces, perhaps only after the next request.
+  // Close after a bodiless status that announces a body. Some servers send it, perhaps after the next request.
   const persists = staysOpen && !(bodiless(status) && (isChunked || !!length));
   return {
     status,

@@ -89,7 +89,7 @@ export class ResponseParser {
       throw malformed('the header section is too large', 'http_response_header_section_size');
     this.#text = to === undefined ? text : '';
     if (to !== undefined) this.#take(text);
-    // Another protocol may never send an empty line.
+    // Fail as soon as the start is not HTTP, because another protocol may never send an empty line.
     else if (this.#expected === 'head' && !/^(?:\r?\n)*(?:\r|H(?:TT?)?|HTTP)?$|^\s*HTTP\//.test(text))
       throw malformed('the response is not HTTP');
     return to ?? bytes.length;
@@ -111,7 +111,7 @@ export class ResponseParser {
   #take(text: string): void {
     if (this.#expected === 'chunk-size') this.#beginChunk(text);
     else if (this.#expected === 'chunk-end') {
-      // A size that is one too large takes the CR of the line end for data.
+      // Refuse a bare LF after data that ends in CR: a chunk size that is one too large would look like that.
       const mayEndInLf = !(this.#sizeHadCr && this.#dataEndsInCr);
       if (text !== '\r\n' && !(text === '\n' && mayEndInLf))
         throw malformed('a chunk is longer than its size');
@@ -119,7 +119,7 @@ export class ResponseParser {
     } else {
       const lines = text.slice(0, text.endsWith('\r\n') ? -2 : -1);
       if (this.#expected === 'trailers') this.#end(parseTrailers(lines));
-      // Some servers send an empty line after a body.
+      // Skip an empty line before a head, because some servers send one after a body.
       else if (lines !== '') this.#beginBody(parseHead(lines));
       if (this.#expected === 'head') this.#earlyBytes += text.length;
       if (this.#earlyBytes > TEXT_MAX)
