@@ -119,7 +119,7 @@ export class Dependencies {
         format: 'npm',
         wanted: [...wanted.ranges.keys()],
       });
-      // The client's own request is another chance.
+      // After a failed scan, let the client's own request start another at once.
       if (!references) wanted.readAt = 0;
       for (const { key, range } of references?.dependencies ?? [])
         this.#want(resolved.site, key, range, wanted).catch(this.#context.failed);
@@ -172,7 +172,7 @@ export class Dependencies {
     const held = this.#lookup.select(resolved, outgoing.lines, replicas);
     if (held && deps.index.validity(held.stored.replica) === 'valid' && held.stored.fresh(deps.demand.now()))
       return this.fetched(resolved, held.stored.replica);
-    // The replicator skips a stored resource, even if it has expired or is in the other format.
+    // Renew it here, because the replicator skips a stored resource even if it has expired or is in the other format.
     if (!prefetchesFromOrigin(site) || this.#fills.cacheability.isFutile(resolved)) return;
     if (!this.#budgets.take({ site: site.id, kind: 'dependencies' }, deps.clock.monotonic())) return;
     const renewed = await this.#fills.complete(fillFor('renewal', outgoing, { stored: held?.stored }));

@@ -72,7 +72,7 @@ export class EarlyHints {
     const follow = async (from: Resolved, format: Format): Promise<void> => {
       for (const { key, target, as, isCrossOrigin } of await this.#blockersOf(from, format, lines)) {
         const link = `<${target}>; rel=preload; as=${as}${isCrossOrigin ? '; crossorigin' : ''}`;
-        // Two slashes would start the name of a host.
+        // Skip a target that starts with two slashes, which browsers would read as a host.
         const isFit = link.length <= room && !target.startsWith('//') && !isNeverCached(site, key);
         if (!isFit || links.has(key)) continue;
         const file = resolvedKey(site, { key });
@@ -95,7 +95,7 @@ export class EarlyHints {
       const { responseHeaders = {} } = (effectiveRules.forResponse?.(status, contentType) ?? effectiveRules)
         .settings;
       const now = demand.now();
-      // An expired file is renewed before the browser gets it.
+      // Assume age 0 for a file that is too stale to serve, because it is renewed before the browser gets it.
       const age = stored.stalenessMs(now) < 1000 * limits.whileRevalidate ? ageOf(stored, now) : 0;
       return browserLifetime(withChanges(fields, responseHeaders), now) > age + 1;
     });

@@ -67,7 +67,7 @@ export class LazyScripts {
   #add(file: Waiting): void {
     const { site, key, key16, effectiveRules } = file.resolved;
     const now = this.#context.deps.clock.monotonic();
-    // Clients can invent queries.
+    // Skip URLs with a query, because clients can invent any number of them.
     if (now < (this.#seen.get(key16) ?? 0) || key.includes('?') || !isVersionedCode(key)) return;
     if (keepMsOf(effectiveRules.settings, key) === 0 || isNeverCached(site, key)) return;
     const queue = this.#queues.get(site.id);
@@ -93,7 +93,7 @@ export class LazyScripts {
     const { site } = resolved;
     const replica = await this.#obtain(file);
     if (!replica || !SCRIPT.test(resolved.key) || isRemoved(replica.headers)) return;
-    // The files of one build are kept alike.
+    // Follow no imports of a script that would not be kept after its removal. The files of one build are kept alike.
     if (keepMsOf(resolved.effectiveRules.settings, resolved.key, replica.headers) === 0) return;
     const coding = firstOf(replica.headers, 'content-encoding');
     for (const url of await importsOf(`http://${resolved.key}`, this.#context.read(replica), coding)) {
@@ -110,7 +110,7 @@ export class LazyScripts {
     const held = (await index.load(key16)).find((one) => one.status < 300 && index.validity(one) !== 'gone');
     if (held) return held;
     if (!isNamed || cluster?.peers.isHeld?.(key16) || this.#fills.cacheability.isFutile(resolved)) {
-      // It has not been read, so the next request for it is another chance.
+      // Forget the unread file, so that the next request for it tries again.
       this.#seen.delete(key16);
       return undefined;
     }

@@ -168,13 +168,13 @@ export class ListedFiles {
     const { content, size } = stored.replica;
     const algorithm = file.hash === undefined ? 'sha256' : algorithmOf(file.hash);
     const read = () => this.#read(stored, slices);
-    // The store has named a blob of one chunk by its SHA-256.
+    // Skip hashing a blob of one chunk, whose name in the store is its SHA-256.
     const isNamed = !stored.file && size <= CHUNK_BYTES && algorithm === 'sha256';
     const coded = isNamed ? { sha256: content, listed: content } : await hashesOf(read(), algorithm);
     const decoder = DECODERS.get(codingOf(stored.headers));
     if (!decoder || coded.listed === file.hash) return coded;
     return pipeline(read(), decoder(), (decoded) => hashesOf(decoded, algorithm)).catch((error: unknown) => {
-      // Any other error is that of the decoder.
+      // Rethrow errors of the store. After one of the decoder, use the hashes of the coded bytes.
       if (error instanceof PresageError) throw error;
       return coded;
     });
@@ -209,7 +209,7 @@ export class ListedFiles {
       .fetch({ priority: 'soon', signal }, send);
     response.body.resume();
     const { status, length, receivedAt } = response;
-    // Many servers refuse HEAD alone, or leave out fields.
+    // Take only 404 and 410 for a missing file, because many servers refuse only HEAD, or leave out fields.
     if (status === 404 || status === 410) return { status, size: 0, failure: failureOf(status, 'status') };
     if (status !== 200) return { status };
     const why = this.#context.cachePolicyOf(request.resolved, response, receivedAt).refusal;

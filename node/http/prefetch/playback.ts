@@ -23,7 +23,7 @@ export class Playback {
     for (const { segments } of tracks)
       segments.forEach((key, index) => {
         const known = this.#segments.get(key);
-        // An older version of a live playlist must not cut off the segments of a newer one.
+        // Keep a known successor, or an older version of a live playlist would cut off the segments of a newer one.
         if (known) known.next = segments[index + 1] ?? known.next;
         else this.#segments.set(key, { next: segments[index + 1], isRequested: false, isPersonal });
       });

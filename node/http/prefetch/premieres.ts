@@ -112,7 +112,7 @@ export class Premieres {
     const playlist = (await this.#responses(key16)).find(isSuccess)?.replica;
     const site = playlist && this.#siteOf(playlist);
     if (!site || !isPlaylist(playlist.key, playlist.headers)) return [];
-    // `presage announce` has told the operator of a film that exceeds the limits.
+    // Ignore a film that exceeds the limits, which `presage announce` has reported to the operator.
     const { files } = await filmOf(playlist.key, 'start', (key) => this.#read(site, key)).catch(
       () => UNREADABLE,
     );
@@ -161,7 +161,7 @@ export class Premieres {
         isAnnounced: true,
         skipsPeers: true,
       } as const;
-      // The origin's health has counted a failure, and the next call tries again.
+      // Ignore a failure: the origin's health has counted it, and the next call tries again.
       void replication
         .copy(site, any.replica, how)
         .catch(() => undefined)

@@ -154,7 +154,7 @@ export class Refresher {
       this.#scheduled.set(id, present);
       return;
     }
-    // The key chooses the earlier time, so that all PoPs choose the same.
+    // Derive the head start from the key, so that all PoPs choose the same time.
     const share = Number.parseInt(key16.slice(0, 4), 16) / 0x10000;
     const earlyMs = share * Math.max(0, EARLY_SHARE * freshOnArrivalMs(stored) - leadMs);
     const { lifetimeMs } = stored;
@@ -272,7 +272,7 @@ export class Refresher {
       this.#schedule(stored);
       return undefined;
     }
-    // Further hits must not repeat a refresh that fails.
+    // Stop watching the response, or further hits would repeat a refresh that fails.
     stored.watchedUntil = Number.POSITIVE_INFINITY;
     const { source, content } = stored.replica;
     const realLeadMs = leadMs / deps.demand.speed;
@@ -281,7 +281,7 @@ export class Refresher {
     const renewed = await this.#fill('refresh', site, name, {
       stored,
       source: stored.usedAt > 0 ? 'client' : source,
-      // A response of this age is not yet due for its own refresh.
+      // Accept a peer's response only if it is too young to be due for its own refresh.
       younger: {
         variant: name.variant,
         maxAgeMs: Math.max(0, Math.floor(freshOnArrivalMs(stored) - 2 * leadMs - earlyMs)),

@@ -69,12 +69,12 @@ export class ReplicaFills {
     if (learning && !deps.cluster?.peers.isHeld?.(name.key16)) await learning;
     const readerOf = async (file: SlicedFile) => {
       const outgoing = await this.#requestFor(site, file, { isNamed: isAnnounced });
-      // A client that is about to request a file needs only its head at once.
+      // Fetch the slices as a plain copy: a client that is about to request a file needs only its head at once.
       const ofSlices = purpose === 'warming' || purpose === 'sequence' ? purpose : 'copy';
       return outgoing && new SliceReader(this.#context, fills, file, fillFor(ofSlices, outgoing, details));
     };
     const slice = sliceOf(name.key);
-    // The demand for a slice outlasts its version. The origin would answer each request with the whole new file.
+    // Skip slices of an old version, whose demand outlasts it. The origin would answer each with the whole new file.
     if (fills.slicer.isRetired(slice?.file)) return undefined;
     if (slice) return (await readerOf(slice.file))?.store(slice.index);
     const usual = options.variant ? [] : prefetcher.variants.fieldsFor(name.key);
@@ -85,7 +85,8 @@ export class ReplicaFills {
     const fields = this.#selecting(name.key, isHttps, ofClients, usual ?? [], options);
     const outgoing = backgroundRequest(this.#context.options, site, name, fields, { isNamed: isAnnounced });
     const held = lookup.select(outgoing.resolved, outgoing.lines, replicas);
-    // A client or a child may have fetched the response since the caller has looked for it. Only clients confirm one.
+    // Skip the fill if a client or child has fetched the response meanwhile.
+    // Use the index's validity, because only a client's request confirms an unconfirmed response.
     const isFresh =
       held && deps.index.validity(held.stored.replica) === 'valid' && held.stored.fresh(deps.demand.now());
     // After a soft purge, revalidation avoids downloading the body again.
@@ -97,7 +98,7 @@ export class ReplicaFills {
     });
     const replica = isFresh ? held.stored.replica : await fills.complete(request);
     const stored = replica && this.#context.stored(replica, site);
-    // Clients would wait for the origin all the same.
+    // Stop at a response without a lifetime, because clients would wait for the origin all the same.
     if (!stored || (stored.lifetimeMs === 0 && !isAnnounced)) return undefined;
     const { file } = stored;
     if (file && bytes > stored.replica.size) await (await readerOf(file))?.copy(Math.min(bytes, file.size));
@@ -111,7 +112,7 @@ export class ReplicaFills {
     const { fills } = this.#deps;
     const slice = sliceOf(key);
     if (!slice) return false;
-    // Only the response to a miss of the file shows which slices it has.
+    // Wait for a miss of the file in progress, because only its response shows which slices it brings.
     await atMost(
       this.#context.deps.clock,
       RESPONSE_MS,
