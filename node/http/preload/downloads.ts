@@ -89,11 +89,11 @@ class PreloadDownloads implements Downloads {
     const refusal = this.#refusalOf(file);
     if (refusal) return refusal;
     if (before) this.#files.remember(file, before);
-    // Hashing a file for a peer and for this check at the same time would read it twice.
+    // Wait for a fetch on behalf of a peer, or the file would be read and hashed twice.
     await this.#fetches.get(index);
     const stored = await this.#files.inStore(file).catch(() => undefined);
     if (stored && stored.failure?.reason !== 'wrong-hash') return stored;
-    // Such a site demands evidence that a single PoP cannot give.
+    // Do not go through one peer if the site has `verify`, which demands evidence that a single PoP cannot give.
     if ((file.site.verify ?? 'none') !== 'none') return this.#fetch(file, index);
     const key16 = key16Of(file.key, file.site.secret);
     const tried = new Set<PopId>();

@@ -63,7 +63,7 @@ export async function addFilms(draft: PreloadDraft, deps: FilmDeps, signal: Abor
       draft.add(file);
       const kind = isRead ? key : (/\.\w+(?=\?|$)/.exec(key)?.[0] ?? '');
       if (!codes.has(kind)) codes.set(kind, await isCoded(file, deps.files, signal));
-      // Players such as ffmpeg accept no content coding, and would miss the variant of browsers.
+      // Also load the uncompressed variant, because players such as ffmpeg accept no content coding.
       if (codes.get(kind)) draft.addUncoded(file);
       if (isRead) known.add(urlOf(file));
     }
@@ -72,7 +72,7 @@ export async function addFilms(draft: PreloadDraft, deps: FilmDeps, signal: Abor
 }
 
 async function isCoded(file: DraftedFile, files: ListedFiles, signal: AbortSignal): Promise<boolean> {
-  // The preload itself reports a file that fails.
+  // Ignore a failed probe, because the preload itself reports that file.
   const { headers = [] } =
     (await files.find(file))?.stored ?? (await files.probe(file, signal).catch(() => undefined)) ?? {};
   return codingOf(headers) !== 'identity' && linesOf(headers, 'vary').length > 0;

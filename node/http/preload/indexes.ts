@@ -68,7 +68,7 @@ export async function addIndex(
         draft.add(draft.describe(first, {}));
         continue;
       }
-      // A mirror that lacks all lists is broken.
+      // Skip an optional list that the mirror lacks, unless it lacks them all, which means that it is broken.
       if (named.isOptional && isLacking(data.status) && ++skipped.lacking < indexes.size - 1) continue;
       const usual = data.status
         ? 'Check the URL, and that the origin serves it without a login.'
@@ -111,7 +111,7 @@ async function* filesOf(
   const { head, whole } = await peek(decoded(), ({ length }) => length >= START_BYTES);
   // Check this first, or a playlist with complete URLs would pass for a list.
   if (deps.takesFilms && /^\uFEFF?#EXTM3U|<MPD[\s>]/.test(head.toString('utf8', 0, START_BYTES))) {
-    // Within a loop, so that the body is released.
+    // End the body through a loop, which releases it.
     for await (const _ of whole) break;
     draft.add({ ...index, accept: undefined });
     return;
@@ -125,7 +125,7 @@ async function* filesOf(
     (await deps.files.probe(draft.describe(deps.locate(file), {}), signal)).status;
   const type = headers.filter(([name]) => name === 'content-type');
   for await (const listed of readIndex(url, type, whole, probe)) {
-    // Until then, it may turn out to be no index, which clients request with other headers.
+    // Add the index only once it lists a file. It might be no index, which clients request with other headers.
     if (isReusable && listed.length > 0) draft.add(index);
     yield* listed.filter(({ isExample }) => !isExample).map(namedOf);
   }

@@ -82,7 +82,7 @@ export class VerifiedPreloads {
     isFirstTry: boolean,
   ): Promise<VerificationOutcome | undefined> {
     const { files, store, peers, puller, pace } = this.#parts;
-    // Nearer PoPs may have the file, too, but also the very version that is being replaced.
+    // Use nearer holders only if no version is stored here, because they may have the one that is being replaced.
     const takesAny = isFirstTry && !(await files.find(file));
     const pull = async (
       key: FileOfSite['key'],
@@ -124,7 +124,7 @@ export class VerifiedPreloads {
     const found = await files.find(file);
     if (found?.validity !== 'valid') {
       const refusal = await files.fetch(file, found?.stored, how).catch((error) => {
-        // A peer may remember a failure that the operator has mended since.
+        // Retry without peers, which may remember a failure that the operator has mended since.
         if (coded(error).code !== 'CONTENT_UNCACHEABLE') throw error;
         return files.fetch(file, found?.stored, { ...how, askPeers: false });
       });
@@ -136,7 +136,7 @@ export class VerifiedPreloads {
     const { provenance, requestedAt } = stored.replica;
     const isOwnAndNew = !provenance && requestedAt >= demand.at(this.#revisedAt);
     if (outcome.failure?.reason !== 'wrong-hash' || isOwnAndNew) return outcome;
-    // The cache may have an earlier version. A 304 would also confirm a body that a peer has forged.
+    // Fetch again, because the cache may have an earlier version. Discard a peer's: a 304 would confirm a forged body.
     if (provenance) await this.#dropSlices(file, stored);
     return this.#fromOrigin(file, provenance ? undefined : stored, { ...how, askPeers: false });
   }
@@ -191,7 +191,7 @@ export class VerifiedPreloads {
     const { demand } = this.#parts;
     const renewal = this.#renewalOf(file, stored);
     if (renewal) return demand.now() >= renewal[limit];
-    // A response that expired before the preload may be of any age.
+    // Renew an expired response only if it was fetched before the preload, because it may then be of any age.
     return !stored.fresh(demand.now()) && stored.replica.receivedAt < demand.at(this.#revisedAt);
   }
 
