@@ -1,5 +1,5 @@
-import { sum } from '../../../protocol/core/math/sum.ts';
-import { type FilmScanner, segmentsWanted } from './film.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { FILM_FILES_MAX, type FilmScanner, segmentsWanted } from './film.ts';
 import { type Attributes, MarkupParser } from './markup.ts';
 import { absolute, LIVE_SEGMENTS, Outline, SEGMENTS_MAX, START_SEGMENTS, URL_MAX } from './outline.ts';
 
@@ -8,7 +8,7 @@ const TRACKS_MAX = 32;
 const LEVELS = new Set(['MPD', 'Period', 'AdaptationSet', 'Representation']);
 const DURATION = /^P(?:0Y)?(?:0M)?(?:(\d+)D)?T?(?:(\d+)H)?(?:(\d+)M)?(?:([\d.]+)S)?$/;
 const PLACEHOLDER = /\$(RepresentationID|Bandwidth|Number|Time|)(?:%0(\d\d?)d)?\$/g;
-/** Maximum length of the value of a placeholder, characters. */
+/** Maximum length of a number, and of the value of a placeholder, characters. */
 const VALUE_MAX = 128;
 /** The start of a representation that is one file: room for its index, bytes, and the time of its first segments, s. */
 const INDEX_BYTES = 1024 * 1024;
@@ -73,6 +73,7 @@ export const dashFilm: FilmScanner = function* (text, url, isWhole) {
   const isLive = outline.updateMs !== undefined;
   const limit = segmentsWanted(isWhole);
   for (const level of all) {
+    yield;
     const { base, list, templates, rangedFiles = [], attributes } = level;
     const isStart = level.period === all.at(isLive ? -1 : 0)?.period;
     if (!isStart && !isWhole) continue;
@@ -107,6 +108,7 @@ function* representations(text: string, outline: Outline): Generator<undefined, 
   for (const event of new MarkupParser({ xmlMode: true }).steps(text)) {
     if (event.type === 'pause') yield;
     else if (event.type === 'open') {
+      yield;
       const { name, attributes } = event;
       if (name === 'MPD' && attributes.type === 'dynamic')
         outline.updateMs = 1000 * secondsOf(attributes.minimumUpdatePeriod);
@@ -120,6 +122,8 @@ function* representations(text: string, outline: Outline): Generator<undefined, 
       level.hasBase = true;
     } else if (LEVELS.has(event.name)) {
       if (event.name === 'Representation') found.push({ ...level, isDefault: isPlayed(level, playedKinds) });
+      if (found.length > FILM_FILES_MAX)
+        throw new PresageError('INPUT_MALFORMED', `it has more than ${FILM_FILES_MAX} representations`);
       level = outer.pop() ?? level;
     }
   }
@@ -165,33 +169,39 @@ function addSegmentInfo(level: Level, name: string, attributes: Attributes): voi
   else if (name === 'Initialization' && !attributes.range) level.initialization = attributes.sourceURL;
 }
 
-function runsOf(level: Level, timeline: readonly Attributes[]): Run[] {
-  const periodEnd = Number(inherited(level, 'presentationTimeOffset') ?? 0) + lengthOf(level);
-  const runs: Run[] = [];
+/** Yields the runs one by one, because thousands of representations may share a long timeline. */
+function* runsOf(level: Level, timeline: readonly Attributes[]): Generator<Run> {
+  const periodEnd = numberOf(inherited(level, 'presentationTimeOffset'), 0) + lengthOf(level);
+  let last: Run | undefined;
   for (const [at, { t, d, r }] of timeline.entries()) {
-    const last = runs.at(-1);
-    const time = Number(t ?? (last ? last.time + last.count * last.duration : 0));
-    const duration = Number(d);
+    const time = numberOf(t, last ? last.time + last.count * last.duration : 0);
+    const [duration, repeats] = [numberOf(d), numberOf(r)];
     // A negative `r` repeats until the next element, or until the end of the period.
-    const until = Number(timeline[at + 1]?.t ?? periodEnd);
-    const count = Number(r) < 0 ? segmentsIn(until - time, duration) : 1 + (Number(r) || 0);
-    runs.push({ index: last ? last.index + last.count : 0, time, duration, count });
+    const until = numberOf(timeline[at + 1]?.t, periodEnd);
+    const count = repeats < 0 ? segmentsIn(until - time, duration) : 1 + (repeats || 0);
+    last = { index: last ? last.index + last.count : 0, time, duration, count };
+    yield last;
   }
-  return runs;
 }
 
 /** Returns the first `limit` segments of a template, or the last ones if the stream is live. */
 function* templated(level: Level, isLive: boolean, limit: number): Generator<undefined, string[]> {
   // Without a timeline, a live manifest does not state which segments are complete.
-  const runs = level.timeline ? runsOf(level, level.timeline) : isLive ? [] : [wholePeriod(level)];
-  const startNumber = Number(inherited(level, 'startNumber') ?? 1);
-  const numbered = Number(inherited(level, 'endNumber') ?? Number.POSITIVE_INFINITY) - startNumber + 1;
-  const total = Math.min(numbered, sum(runs.map(({ count }) => count)));
-  const first = isLive ? total - limit : 0;
+  const runs = () => (level.timeline ? runsOf(level, level.timeline) : isLive ? [] : [wholePeriod(level)]);
+  const startNumber = numberOf(inherited(level, 'startNumber'), 1);
+  const numbered = numberOf(inherited(level, 'endNumber'), Number.POSITIVE_INFINITY) - startNumber + 1;
+  let first = 0;
+  if (isLive)
+    for (const { index, count } of runs()) {
+      first = Math.min(numbered, index + count) - limit;
+      yield;
+    }
   const segments: string[] = [];
-  for (const { index, time, duration, count } of runs) {
+  for (const { index, time, duration, count } of runs()) {
+    if (segments.length >= limit) break;
+    yield;
     for (let at = Math.max(0, first - index); at < count && segments.length < limit; at += 1) {
-      if (index + at >= total) return segments;
+      if (index + at >= numbered) return segments;
       const segment = expand(level, 'media', {
         Number: startNumber + index + at,
         Time: time + at * duration,
@@ -205,13 +215,13 @@ function* templated(level: Level, isLive: boolean, limit: number): Generator<und
 }
 
 function wholePeriod(level: Level): Run {
-  const duration = Number(inherited(level, 'duration'));
+  const duration = numberOf(inherited(level, 'duration'));
   return { index: 0, time: 0, duration, count: segmentsIn(lengthOf(level), duration) };
 }
 
 /** Returns the duration of the period in units of the timescale; not positive if it is unknown. */
 const lengthOf = (level: Level): number =>
-  (level.period.end - level.period.start) * Number(inherited(level, 'timescale') ?? 1);
+  (level.period.end - level.period.start) * numberOf(inherited(level, 'timescale'), 1);
 
 /** The tolerance keeps a rounding error of the seconds from adding a segment that does not exist. */
 const segmentsIn = (length: number, duration: number): number =>
@@ -232,6 +242,10 @@ function expand(level: Level, name: string, numbers: Record<string, number> = {}
   });
   return isValid && url.length <= URL_MAX ? url : undefined;
 }
+
+/** A long text is no number, because each representation that inherits it would parse it again. */
+const numberOf = (text: string | undefined, missing = Number.NaN): number =>
+  text === undefined ? missing : text.length > VALUE_MAX ? Number.NaN : Number(text);
 
 const inherited = ({ templates }: Level, name: string): string | undefined =>
   templates.find((template) => name in template)?.[name];

@@ -45,7 +45,7 @@ export const hlsFilm: FilmScanner = function* (text, base, isWhole) {
   const isLive = !/^#EXT-X-(?:STREAM-INF|ENDLIST|PLAYLIST-TYPE:VOD)/m.test(text);
   const variables = new Map<string | undefined, string | undefined>();
   const part = (uri: string, kind: Omit<FilmPart, 'reference' | 'base'>): FilmPart => ({
-    reference: uri.replace(/\{\$([\w-]+)\}/g, (whole, name: string) => variables.get(name) ?? whole),
+    reference: substituted(uri, variables),
     base,
     ...kind,
   });
@@ -77,6 +77,16 @@ export const hlsFilm: FilmScanner = function* (text, base, isWhole) {
   }
   return isLive;
 };
+
+/** Replaces variables. Leaves those that are unknown, or that would turn one line into megabytes. */
+function substituted(uri: string, variables: ReadonlyMap<string | undefined, string | undefined>): string {
+  let added = 0;
+  return uri.replace(/\{\$([\w-]+)\}/g, (whole, name: string) => {
+    const value = variables.get(name) ?? whole;
+    added += value.length;
+    return added > LINE_MAX ? whole : value;
+  });
+}
 
 /** Returns the end of a range `length@offset`. Without an offset, it begins at `previousEnd`. */
 function endOf(range: string | undefined, previousEnd: number): number | undefined {

@@ -20,6 +20,8 @@ const PLAYLISTS_MAX = 256;
 const START_FILES_MAX = 1_024;
 /** Steps of a scan between two pauses, in which clients are served. */
 const STEPS = 512;
+/** Maximum number of steps for all playlists of a film. A step is a line, an element or a file, and a file takes a few. */
+const STEPS_MAX = 8 * FILM_FILES_MAX;
 
 export interface FilmFile extends Pick<FilmPart, 'isPlaylist' | 'bytes'> {
   readonly key: ResourceKey;
@@ -31,6 +33,8 @@ export interface Film {
   readonly isLive: boolean;
   /** URLs that Presage must not request: those of other sites, with a token or a variable, or which a rule passes on. */
   readonly skipped: number;
+  /** The work of reading it; see `STEPS_MAX`. */
+  readonly steps: number;
 }
 
 export function isPlaylist(key: string, headers: Fields = []): boolean {
@@ -61,14 +65,15 @@ export async function readPlaylist(
   let [skipped, named] = [0, 0];
   for (let steps = 1; ; steps += 1) {
     const { done, value: part } = scanning.next();
-    if (done) return { files: [...files.values()], isLive: part, skipped };
+    if (done) return { files: [...files.values()], isLive: part, skipped, steps };
+    if (steps > STEPS_MAX) throw tooMany(STEPS_MAX, 'steps of parsing');
     if (steps % STEPS === 0) await sleep(clock, 0);
     if (!part || (extent === 'start' && !part.isStart)) continue;
     if (++named > filesMax(extent)) throw tooMany(filesMax(extent), 'files');
     const { reference, base, isPlaylist = false, bytes } = part;
+    const url = absolute(reference, base, STORED_KEY_MAX);
     // Skip a variable that is left, because its value comes from the client.
-    const url = reference.includes('{$') ? undefined : absolute(reference, base, STORED_KEY_MAX);
-    const found = keyOf(url, from);
+    const found = url && !reference.includes('{$') ? keyOf(url, from) : undefined;
     if (!found || found.length > STORED_KEY_MAX || isNeverCached(site, found)) skipped += 1;
     else addFile(files, { key: found, isPlaylist, bytes });
   }
@@ -82,11 +87,13 @@ export async function filmOf(
 ): Promise<Film> {
   const playlists = new Set([key]);
   const media = new Map<ResourceKey, FilmFile>();
-  let [isLive, skipped] = [false, 0];
+  let [isLive, skipped, steps] = [false, 0, 0];
   for (const playlist of playlists) {
     const named = await read(playlist);
     isLive ||= named?.isLive ?? false;
     skipped += named?.skipped ?? 0;
+    steps += named?.steps ?? 0;
+    if (steps > STEPS_MAX) throw tooMany(STEPS_MAX, 'steps of parsing');
     for (const file of named?.files ?? [])
       if (file.isPlaylist) playlists.add(file.key);
       else addFile(media, file);
@@ -98,6 +105,7 @@ export async function filmOf(
     files: [...[...playlists].map((one) => ({ key: one, isPlaylist: true })), ...others],
     isLive,
     skipped,
+    steps,
   };
 }
 

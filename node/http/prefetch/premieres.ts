@@ -31,7 +31,7 @@ const MEMORY_BYTES = 4 * 1024 * 1024;
 const KEY_BYTES = 128;
 /** Time after which a playlist is read again, real ms. The rules may have changed, or the last attempt has failed. */
 const REREAD_MS = 60_000;
-const UNREADABLE: Film = { files: [], isLive: false, skipped: 0 };
+const UNREADABLE: Film = { files: [], isLive: false, skipped: 0, steps: 0 };
 
 /** Clients that may need a variant of their own. */
 interface Clients {

@@ -1,4 +1,6 @@
 import { describe, expect, it } from 'vitest';
+import { dashFilm } from '../../../node/http/formats/dash.ts';
+import { hlsFilm } from '../../../node/http/formats/hls.ts';
 import { filmOf, readPlaylist } from '../../../node/http/prefetch/film.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
@@ -93,5 +95,51 @@ describe('the files of a film', () => {
       ),
     ).rejects.toThrow('more than 256');
     await expect(read('<html>', 'start')).rejects.toThrow('no HLS playlist');
+  });
+});
+
+describe('the work for a film', () => {
+  const sharing = (template: string, element: string, elements: number, representations: number) =>
+    dash(`<Period><SegmentTemplate ${template}><SegmentTimeline>${element.repeat(elements)}</SegmentTimeline>
+      </SegmentTemplate>${'<Representation/>'.repeat(representations)}</Period>`);
+
+  it('has a pause for each representation and each empty run of a shared timeline', () => {
+    const steps = (element: string) =>
+      [...dashFilm(sharing('', element, 100, 30), 'http://v.test/', false)].length;
+    expect(steps('<S/>')).toBeGreaterThan(100 + 30);
+    expect(steps('<S/>')).toBeLessThan(100 * 30);
+    expect(steps('<S r="-1"/>')).toBeGreaterThan(100 * 30);
+  });
+
+  it('ends at a limit, for one manifest and for all playlists together', async () => {
+    const clock = {
+      ...systemClock,
+      after(_: number, run: () => void) {
+        queueMicrotask(run);
+        return () => undefined;
+      },
+    };
+    const first = 'v.test/0' as ResourceKey;
+    const body = [Buffer.from(sharing('media="a"', '<S r="-1"/>', 3_000, 3_000))];
+    await expect(readPlaylist({ site, key: first }, { headers: [], body }, 'start', clock)).rejects.toThrow(
+      'steps',
+    );
+    const master = await read(
+      hls(...['1', '2', '3'].flatMap((name) => ['#EXT-X-STREAM-INF:', name])),
+      'start',
+    );
+    await expect(filmOf(first, 'start', async () => ({ ...master, steps: 900_000 }))).rejects.toThrow(
+      'steps',
+    );
+  });
+
+  it('does not grow with the variables of a playlist', () => {
+    const text = hls(
+      `#EXT-X-DEFINE:NAME="a",VALUE="${'x'.repeat(4_000)}"`,
+      '{$a}'.repeat(1_000),
+      '#EXT-X-ENDLIST',
+    );
+    const [part] = [...hlsFilm(text, 'http://v.test/', true)].filter(Boolean);
+    expect(part?.reference.length).toBeLessThan(10_000);
   });
 });
