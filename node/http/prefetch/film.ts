@@ -5,6 +5,7 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import { STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
+import { mayExpire } from '../../../protocol/sites/url-tokens.ts';
 import { FILM_FILES_MAX, type FilmPart } from '../formats/film.ts';
 import { formatOf } from '../formats/formats.ts';
 import { bounded } from '../formats/indexes.ts';
@@ -22,6 +23,8 @@ const START_FILES_MAX = 1_024;
 const STEPS = 512;
 /** Maximum number of steps for all playlists of a film. A step is a line, an element or a file, and a file takes a few. */
 const STEPS_MAX = 8 * FILM_FILES_MAX;
+/** A query that signs nothing: one number, such as a time of modification, or a version. */
+const VERSION = /^\?(?:\w+=\d{1,13}|(?:v|ver|version)=[\w.-]*)$/;
 
 export interface FilmFile extends Pick<FilmPart, 'isPlaylist' | 'bytes'> {
   readonly key: ResourceKey;
@@ -74,7 +77,8 @@ export async function readPlaylist(
     const url = absolute(reference, base, STORED_KEY_MAX);
     // Skip a variable that is left, because its value comes from the client.
     const found = url && !reference.includes('{$') ? keyOf(url, from) : undefined;
-    if (!found || found.length > STORED_KEY_MAX || isNeverCached(site, found)) skipped += 1;
+    if (!found || found.length > STORED_KEY_MAX || isNeverCached(site, found) || looksSigned(found, key))
+      skipped += 1;
     else addFile(files, { key: found, isPlaylist, bytes });
   }
 }
@@ -108,6 +112,17 @@ export async function filmOf(
     steps,
   };
 }
+
+/**
+ * Whether a query may hold a token under an unknown name. The path is not judged, because the names of segments and their
+ * folders are full of times and hashes. Nor is the query of the playlist itself, which has been requested already.
+ */
+function looksSigned(key: ResourceKey, playlist: ResourceKey): boolean {
+  const query = queryOf(key);
+  return query !== queryOf(playlist) && !VERSION.test(query) && mayExpire(`/${query}`);
+}
+
+const queryOf = (key: ResourceKey): string => /\?.*/.exec(key)?.[0] ?? '';
 
 /** Of several ranges of one file, the last end counts. */
 function addFile(files: Map<ResourceKey, FilmFile>, file: FilmFile): void {

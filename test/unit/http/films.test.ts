@@ -50,6 +50,26 @@ describe('the files of a film', () => {
     expect((await read(media, 'whole')).skipped).toBe(4);
   });
 
+  it('leave out a query that looks signed under any name, but no ordinary segment', async () => {
+    const signed = [
+      '1.ts?st=Zk3xQ9vB7mN2pL5rT8wY1a&e=1893456000',
+      '2.ts?h=ab12&e=1893456000',
+      '3.ts?k=9f86d081884c7d659a2f',
+    ];
+    const ordinary = [
+      '9f86d081884c7d659a2feaa0c55ad015/4.ts',
+      'segment_1700000000.ts',
+      'chunk-stream0-00001.m4s',
+      'index_1_0.ts?m=1606408937',
+      '5.ts?v=9f86d081884c7d659a2f',
+      '6.ts?from=10&to=20',
+    ];
+    expect(await namesOf(hls(...signed, ...ordinary, '#EXT-X-ENDLIST'), 'whole')).toEqual(ordinary);
+    const id = '?id=9f86d081884c7d659a2f';
+    const film = await read(hls(`1.ts${id}`, '#EXT-X-ENDLIST'), 'whole', `v.test/list${id}` as ResourceKey);
+    expect(film.skipped).toBe(0);
+  });
+
   it('start with the first ranges of a single file', async () => {
     const ranges = ['100@50', '100', '100', '100'].flatMap((range) => [`#EXT-X-BYTERANGE:${range}`, 'all']);
     const media = hls('#EXT-X-MAP:URI="all",BYTERANGE="50@0"', ...ranges, '#EXT-X-ENDLIST');
