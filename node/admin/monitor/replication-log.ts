@@ -1,5 +1,6 @@
 import {
   AMOUNT_MAX,
+  COPY_DETAIL_MAX,
   EXPIRED,
   type PopReport,
   type ReplicationReport,
@@ -8,6 +9,7 @@ import {
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { isSlice, type Key16 } from '../../../protocol/core/ids.ts';
 import type { PopEvent } from '../../../protocol/core/ports/events.ts';
+import type { Readiness } from '../../http/prefetch/premieres.ts';
 import { replicatorStatus } from '../rpc/methods/actor-queries.ts';
 import type { MonitorParts } from './parts.ts';
 
@@ -88,9 +90,10 @@ export class ReplicationLog {
   ): Promise<Pick<ReplicationReport, 'state' | 'detail'>> {
     const { edge, store } = this.#parts;
     const isFresh = await edge.premieres.isFresh(key16);
-    const { files, stored, fresh } = isAnnounced
+    const { files, stored, fresh, obstacle }: Readiness = isAnnounced
       ? await edge.premieres.readiness(key16)
       : { files: 1, stored: 1, fresh: Number(isFresh) };
+    if (obstacle) return { state: 'missing', detail: obstacle.slice(0, COPY_DETAIL_MAX) };
     if (stored === 0 && files === 1)
       return { state: 'missing', detail: 'only an error or a personal response' };
     if (stored < files) return { state: 'pulling', detail: `${stored} of ${files} files` };

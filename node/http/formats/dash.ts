@@ -72,7 +72,7 @@ export const dashFilm: FilmScanner = function* (text, url, isWhole) {
   const all = yield* representations(text, outline);
   const isLive = outline.updateMs !== undefined;
   const limit = segmentsWanted(isWhole);
-  for (const level of all) {
+  for (const [track, level] of all.entries()) {
     yield;
     const { base, list, templates, rangedFiles = [], attributes } = level;
     const isStart = level.period === all.at(isLive ? -1 : 0)?.period;
@@ -81,11 +81,14 @@ export const dashFilm: FilmScanner = function* (text, url, isWhole) {
     if (initialization) yield { reference: initialization, base, isStart };
     if (isLive) continue;
     const segments = list?.slice(0, limit) ?? (yield* templated(level, false, limit));
+    if (segments.length === 0 && level.period.end === 0 && inherited(level, 'media'))
+      throw new PresageError('INPUT_MALFORMED', 'it states no duration, so its segments are unknown');
     for (const [index, reference] of segments.entries())
-      yield { reference, base, isStart: isStart && index < START_SEGMENTS };
+      yield { reference, base, isStart: isStart && index < START_SEGMENTS, track };
     const isOneFile = !list && templates.length === 0 && base !== url && !base.endsWith('/');
     const bytes = INDEX_BYTES + Math.ceil((START_S * Math.max(0, Number(attributes.bandwidth) || 0)) / 8);
-    for (const reference of isOneFile ? [base] : rangedFiles) yield { reference, base, isStart, bytes };
+    for (const reference of isOneFile ? [base] : rangedFiles)
+      yield { reference, base, isStart, bytes, track };
   }
   return isLive;
 };

@@ -6,6 +6,8 @@ export interface FilmPart {
   /** URL against which `reference` is resolved. */
   readonly base: string;
   readonly isPlaylist?: boolean;
+  /** Set for a file with media: the number of its rendition in this playlist. */
+  readonly track?: number;
   /** Whether a player of some rendition needs it to begin. */
   readonly isStart: boolean;
   /** Set if the player begins with a range of the file: the end of that range. */
@@ -15,6 +17,7 @@ export interface FilmPart {
 /**
  * Yields the files of all renditions, and undefined where its caller may pause. With `isWhole`, also those after the start.
  * Returns whether the stream is live. It then yields no segments, because those of its start do not exist yet.
+ * Throws `INPUT_MALFORMED` if the segments cannot be known.
  */
 export type FilmScanner = (
   text: string,

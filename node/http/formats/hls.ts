@@ -68,7 +68,7 @@ export const hlsFilm: FilmScanner = function* (text, base, isWhole) {
       const bytes = endOf(tags.get('BYTERANGE'), rangeEnd);
       if (tags.has('STREAM-INF')) yield part(line.trimEnd(), { isPlaylist: true, isStart });
       else if (!isLive && !tags.has('GAP')) {
-        yield part(line.trimEnd(), { isStart, bytes });
+        yield part(line.trimEnd(), { isStart, bytes, track: 0 });
         segments += 1;
       }
       rangeEnd = bytes ?? 0;

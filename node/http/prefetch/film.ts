@@ -25,6 +25,8 @@ const STEPS = 512;
 const STEPS_MAX = 8 * FILM_FILES_MAX;
 /** A query that signs nothing: one number, such as a time of modification, or a version. */
 const VERSION = /^\?(?:\w+=\d{1,13}|(?:v|ver|version)=[\w.-]*)$/;
+const WITHHELD = 'the URLs of a rendition have a token, or a rule passes them on';
+const NO_MEDIA = 'it leads to no segment that Presage may request';
 
 export interface FilmFile extends Pick<FilmPart, 'isPlaylist' | 'bytes'> {
   readonly key: ResourceKey;
@@ -36,9 +38,23 @@ export interface Film {
   readonly isLive: boolean;
   /** URLs that Presage must not request: those of other sites, with a token or a variable, or which a rule passes on. */
   readonly skipped: number;
+  /** Whether `files` has segments. */
+  readonly hasMedia: boolean;
+  /** Why a viewer would wait even if all `files` were stored. It names no URL. */
+  readonly obstacle: string | undefined;
   /** The work of reading it; see `STEPS_MAX`. */
   readonly steps: number;
 }
+
+/** Stands for a playlist whose files are unknown. */
+export const unreadable = (obstacle: string): Film => ({
+  files: [],
+  isLive: false,
+  skipped: 0,
+  hasMedia: false,
+  obstacle,
+  steps: 0,
+});
 
 export function isPlaylist(key: string, headers: Fields = []): boolean {
   const format = formatOf(key, headers);
@@ -65,21 +81,32 @@ export async function readPlaylist(
   const from = { site, host: key.slice(0, key.indexOf('/')) };
   const files = new Map<ResourceKey, FilmFile>();
   const scanning = scan(text, `http://${key}`, extent === 'whole');
+  /** The renditions that have a segment in `files`, and those that have one of this site that must not be requested. */
+  const [taken, withheld] = [new Set<number>(), new Set<number>()];
   let [skipped, named] = [0, 0];
   for (let steps = 1; ; steps += 1) {
     const { done, value: part } = scanning.next();
-    if (done) return { files: [...files.values()], isLive: part, skipped, steps };
+    if (done) {
+      const obstacle = withheld.isSubsetOf(taken) ? undefined : WITHHELD;
+      return { files: [...files.values()], isLive: part, skipped, hasMedia: taken.size > 0, obstacle, steps };
+    }
     if (steps > STEPS_MAX) throw tooMany(STEPS_MAX, 'steps of parsing');
     if (steps % STEPS === 0) await sleep(clock, 0);
     if (!part || (extent === 'start' && !part.isStart)) continue;
     if (++named > filesMax(extent)) throw tooMany(filesMax(extent), 'files');
-    const { reference, base, isPlaylist = false, bytes } = part;
+    const { reference, base, isPlaylist = false, bytes, track } = part;
     const url = absolute(reference, base, STORED_KEY_MAX);
     // Skip a variable that is left, because its value comes from the client.
     const found = url && !reference.includes('{$') ? keyOf(url, from) : undefined;
-    if (!found || found.length > STORED_KEY_MAX || isNeverCached(site, found) || looksSigned(found, key))
+    if (found && found.length <= STORED_KEY_MAX && !isNeverCached(site, found) && !looksSigned(found, key)) {
+      addFile(files, { key: found, isPlaylist, bytes });
+      if (track !== undefined) taken.add(track);
+    } else {
       skipped += 1;
-    else addFile(files, { key: found, isPlaylist, bytes });
+      // Do not wait for a rendition of another site, because its viewers do not come here.
+      const isOwn = url && (url.host === from.host || site.hosts.includes(url.host));
+      if (isOwn && track !== undefined) withheld.add(track);
+    }
   }
 }
 
@@ -91,10 +118,14 @@ export async function filmOf(
 ): Promise<Film> {
   const playlists = new Set([key]);
   const media = new Map<ResourceKey, FilmFile>();
-  let [isLive, skipped, steps] = [false, 0, 0];
+  let [isLive, hasMedia, isRead, skipped, steps] = [false, false, true, 0, 0];
+  let obstacle: string | undefined;
   for (const playlist of playlists) {
     const named = await read(playlist);
     isLive ||= named?.isLive ?? false;
+    hasMedia ||= named?.hasMedia ?? false;
+    isRead &&= named !== undefined;
+    obstacle ??= named?.obstacle;
     skipped += named?.skipped ?? 0;
     steps += named?.steps ?? 0;
     if (steps > STEPS_MAX) throw tooMany(STEPS_MAX, 'steps of parsing');
@@ -109,6 +140,8 @@ export async function filmOf(
     files: [...[...playlists].map((one) => ({ key: one, isPlaylist: true })), ...others],
     isLive,
     skipped,
+    hasMedia,
+    obstacle: obstacle ?? (isRead && !isLive && !hasMedia ? NO_MEDIA : undefined),
     steps,
   };
 }

@@ -1,5 +1,6 @@
 import { LRUCache } from 'lru-cache';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { coded } from '../../../protocol/core/errors.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import type { AnnouncedFile } from '../../../protocol/placement/replica-utility.ts';
@@ -11,7 +12,7 @@ import type { Fills } from '../fills/fills.ts';
 import { isSelectable, repeatedRequest } from '../fills/requests.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { COMMON_ENCODINGS } from '../semantics/vary.ts';
-import { type Film, type FilmFile, filmOf, isPlaylist, readPlaylist } from './film.ts';
+import { type Film, type FilmFile, filmOf, isPlaylist, readPlaylist, unreadable } from './film.ts';
 import type { Refresher } from './refresher.ts';
 import type { ReplicaFills } from './replica-fills.ts';
 import { wholeBody } from './whole-body.ts';
@@ -31,7 +32,7 @@ const MEMORY_BYTES = 4 * 1024 * 1024;
 const KEY_BYTES = 128;
 /** Time after which a playlist is read again, real ms. The rules may have changed, or the last attempt has failed. */
 const REREAD_MS = 60_000;
-const UNREADABLE: Film = { files: [], isLive: false, skipped: 0, steps: 0 };
+const UNREADABLE = 'a stored playlist cannot be read';
 
 /** Clients that may need a variant of their own. */
 interface Clients {
@@ -65,6 +66,8 @@ export interface Readiness {
   readonly stored: number;
   /** Those of `stored` that a client gets without a revalidation. */
   readonly fresh: number;
+  /** See `Film.obstacle`. */
+  readonly obstacle?: string | undefined;
 }
 
 interface Deps {
@@ -109,14 +112,20 @@ export class Premieres {
    * other resource.
    */
   async startOf(key16: Key16): Promise<StartFile[]> {
+    return (await this.#start(key16)).start;
+  }
+
+  async #start(key16: Key16): Promise<{ start: StartFile[]; obstacle?: string | undefined }> {
     const playlist = (await this.#responses(key16)).find(isSuccess)?.replica;
     const site = playlist && this.#siteOf(playlist);
-    if (!site || !isPlaylist(playlist.key, playlist.headers)) return [];
-    // Ignore a film that exceeds the limits, which `presage announce` has reported to the operator.
-    const { files } = await filmOf(playlist.key, 'start', (key) => this.#read(site, key)).catch(
-      () => UNREADABLE,
+    if (!site || !isPlaylist(playlist.key, playlist.headers)) return { start: [] };
+    const { files, obstacle } = await filmOf(playlist.key, 'start', (key) => this.#read(site, key)).catch(
+      failed,
     );
-    return files.map((file) => ({ ...file, site, key16: key16Of(file.key, site.secret) }));
+    return {
+      start: files.map((file) => ({ ...file, site, key16: key16Of(file.key, site.secret) })),
+      obstacle,
+    };
   }
 
   /** Whether some client would get a stored response for a resource without a revalidation. */
@@ -126,7 +135,7 @@ export class Premieres {
   }
 
   async readiness(key16: Key16): Promise<Readiness> {
-    const start = await this.startOf(key16);
+    const { start, obstacle } = await this.#start(key16);
     const files = start.length > 0 ? start : [{ key16, bytes: undefined }];
     let [stored, fresh] = [0, 0];
     for (const file of files) {
@@ -135,7 +144,7 @@ export class Premieres {
       stored += Number(byClient.every((some) => some.length > 0));
       fresh += Number(byClient.every((some) => some.some((one) => this.#isFresh(one))));
     }
-    return { files: files.length, stored, fresh };
+    return { files: files.length, stored, fresh, obstacle };
   }
 
   async #keepFresh({ key16, bytes = 0, isPart }: AnnouncedFile): Promise<void> {
@@ -172,15 +181,16 @@ export class Premieres {
   async #read(site: Site, key: ResourceKey): Promise<Film | undefined> {
     const context = this.#context;
     const stored = (await this.#responses(key16Of(key, site.secret))).find(isSuccess);
-    const outgoing = stored && repeatedRequest(context, site, stored.replica, { isNamed: true });
-    if (!outgoing) return undefined;
+    if (!stored) return undefined;
+    const outgoing = repeatedRequest(context, site, stored.replica, { isNamed: true });
+    if (!outgoing) return unreadable(UNREADABLE);
     const id = `${stored.replica.content} ${stored.file?.size} ${key}`;
     const { clock } = context.deps;
     const known = this.#playlists.get(id);
     if (known && clock.monotonic() < known.until) return known;
     const body = wholeBody(context, this.#deps.fills, fillFor('part', outgoing), stored);
     const film = await readPlaylist({ site, key }, { headers: stored.headers, body }, 'start', clock).catch(
-      () => UNREADABLE,
+      failed,
     );
     this.#playlists.set(id, { ...film, until: clock.monotonic() + REREAD_MS });
     return film;
@@ -209,6 +219,11 @@ export class Premieres {
     const site = this.#context.deps.site(hostName(key.slice(0, key.indexOf('/'))));
     return site?.id === id && this.#context.audience.allowsSelf(site) ? site : undefined;
   }
+}
+
+function failed(error: unknown): Film {
+  const { code, message } = coded(error);
+  return unreadable(code === 'INPUT_MALFORMED' ? message : UNREADABLE);
 }
 
 const isSuccess = ({ status }: StoredResponse): boolean => status === 200;

@@ -55,6 +55,11 @@ export async function addFilms(draft: PreloadDraft, deps: FilmDeps, signal: Abor
           remedy: 'Use `presage announce` for a live stream. A film needs #EXT-X-ENDLIST, or type="static".',
         },
       );
+    if (!film.hasMedia)
+      throw new PresageError('INPUT_MALFORMED', `${urlOf(playlist)}: ${film.obstacle}`, {
+        remedy:
+          'docs/guides/events.md#films says which URLs are left out. Without `--segments`, only the playlist is loaded.',
+      });
     skipped += film.skipped;
     /** Whether the origin compresses, for each playlist, and for the other files by their extension. */
     const codes = new Map<string, boolean>();

@@ -125,11 +125,14 @@ const copiedWith = <S extends v.GenericSchema>(kind: S) =>
 /** The `detail` of a resource that is `held`, but that no client gets without a revalidation. */
 export const EXPIRED = 'expired';
 
+/** Maximum length of the `detail` of a resource, characters. */
+export const COPY_DETAIL_MAX = 64;
+
 /** One resource at one PoP. */
 const copyReport = v.object({
   state: v.picklist(['ahead', 'held', 'pulling', 'missing', 'unneeded']),
   /** Progress, `EXPIRED`, or the reason why the resource is not replicated. */
-  detail: text(64),
+  detail: text(COPY_DETAIL_MAX),
   responses: uint(0xffff_ffff),
   size: whole,
   /** A recent proactive replica, with the predicted chance of a request that led to it. */

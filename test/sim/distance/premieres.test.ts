@@ -149,3 +149,43 @@ it.each([
   expect(near.problems(undefined as never).map(({ code }) => code)).not.toContain('PRELOAD_FAILED');
   expect(await upcoming()).toEqual([]);
 });
+
+const ended = (...lines: string[]) => ['#EXTM3U', ...lines, '#EXT-X-ENDLIST'].join('\n');
+const putPlaylist = (path: string, body: string) =>
+  cluster.origin.pages.set(path, { type: 'audio/mpegurl', body });
+const listed = async () =>
+  (await cluster.finish(announceList.call({}, services[NEAR]!, CALL))).announcements[0];
+
+it.each([
+  [
+    'more than 256 playlists',
+    ended(...Array.from({ length: 300 }, (_, index) => `#EXT-X-STREAM-INF:\n${index}.m3u8`)),
+  ],
+  ['no HLS playlist', '<html>Log in</html>'],
+  ['a token', ended('#EXT-X-MAP:URI="init~900.mp4"', '1.ts?token=a', '2.ts?token=b')],
+  ['no segment', ended('https://elsewhere.test/1.ts')],
+  [
+    'no duration',
+    '<MPD><Period><SegmentTemplate duration="2" initialization="i~900" media="$Number$"/><Representation/></Period></MPD>',
+  ],
+])('says why a film without media is not ready, and does not preload it: %s', async (why, body) => {
+  const near = await start(3_600);
+  putPlaylist('/film.m3u8', body);
+  const { warnings } = await announceIn(MINUTE_MS);
+  await cluster.wait(12_000);
+  expect(await listed()).toMatchObject({ readyAt: 0, obstacle: expect.stringContaining(why) });
+  expect(warnings.join()).toContain(why);
+  expect(await upcoming()).toEqual([expect.stringMatching(`Ready at 0 of 3 PoPs.*${why}`)]);
+  await expect(
+    cluster.finish(preloadStart.call({ index: FILM, segments: true }, near, CALL)),
+  ).rejects.toThrow(why);
+});
+
+it('is not ready while one rendition has tokens, but replicates the others', async () => {
+  await start(3_600);
+  putPlaylist('/high.m3u8', ended('1.ts?token=a'));
+  await announceIn(MINUTE_MS, false);
+  await cluster.wait(12_000);
+  expect(await listed()).toMatchObject({ readyAt: 0, obstacle: expect.stringContaining('a token') });
+  expect((await misses()).filter((line) => line.startsWith('/low'))).toEqual([]);
+});

@@ -35,7 +35,7 @@ import {
   siteOfHost,
   splitUrl,
 } from '../results/names.ts';
-import { isReady, type PlacementSource } from '../results/placements.ts';
+import { isReady, obstacleOf, type PlacementSource } from '../results/placements.ts';
 import { type PreloadNeeds, targetsOf } from '../results/preload.ts';
 import { ASK_MS, method } from './method.ts';
 
@@ -188,6 +188,7 @@ export const announceList = method({
         readyAt: count(
           'Number of PoPs at which it is fresh, for a playlist with the start of each rendition',
         ),
+        obstacle: nullable(text('Why some PoP is not ready, unless it is still replicating')),
       }),
       'Announcements up to ten minutes after their start, the earliest first. A PoP that has just started learns those of others within a minute',
     ),
@@ -209,6 +210,7 @@ export const announceList = method({
         storedAt:
           replicas.holders(key16, daemon.peers.connected()).length + Number(replicas.catalogue.has(key16)),
         readyAt: placements.get(key16)?.filter(isReady).length ?? 0,
+        obstacle: obstacleOf(placements.get(key16) ?? []) ?? null,
       })),
     };
   },
@@ -227,7 +229,12 @@ export const announceList = method({
             one.readyAt === undefined ? null : counted(one.readyAt, 'PoP'),
             one.key,
           ]),
-        ),
+        ) +
+        announcements
+          .map(({ key, obstacle }) =>
+            obstacle ? `\nwarning: ${printable(`${key} is not ready: ${obstacle}`)}` : '',
+          )
+          .join(''),
 });
 
 export const announceCancel = method({

@@ -59,7 +59,7 @@ export async function checkAnnounced(
 }
 
 async function checkStart(deps: FilmDeps, first: DraftedFile, signal: AbortSignal): Promise<AnnouncedCheck> {
-  const { files, skipped } = await fetchFilm(first, 'start', deps, signal);
+  const { files, skipped, obstacle } = await fetchFilm(first, 'start', deps, signal);
   const checks: FileCheck[] = [];
   await forEachOf(files, CONCURRENT_FILES, async ({ key, bytes = Number.POSITIVE_INFINITY }, index) => {
     const file = { ...partOf(first), key };
@@ -73,6 +73,7 @@ async function checkStart(deps: FilmDeps, first: DraftedFile, signal: AbortSigna
       : undefined,
     files: files.length,
     warnings: [
+      obstacle && `the film will not be ready: ${obstacle}`,
       warning,
       more.length > 0 && `${counted(more.length, 'more file')} of its start will fail`,
       skipped > 0 && skippedText(skipped),

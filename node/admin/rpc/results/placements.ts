@@ -17,3 +17,7 @@ export const isExpired = ({ report }: Reported): boolean =>
 /** Whether the first client of the PoP gets a hit. */
 export const isReady = (one: Reported): boolean =>
   one.report?.state === 'ahead' || (one.report?.state === 'held' && !isExpired(one));
+
+/** Returns why some PoP will not get ready by waiting. */
+export const obstacleOf = (all: readonly Reported[]): string | undefined =>
+  all.find(({ report }) => report?.state === 'missing')?.report?.detail;

@@ -416,7 +416,9 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
   },
   announce: { ...named, at: T, stored: true, pops: 3, files: 1, bytes: 9_000, copyingMs: 4, warnings: [] },
   'announce.list': {
-    announcements: [{ ...named, at: T, expect: 9, region: null, by: 'fra1', storedAt: 2, readyAt: 1 }],
+    announcements: [
+      { ...named, at: T, expect: 9, region: null, by: 'fra1', storedAt: 2, readyAt: 1, obstacle: 'no room' },
+    ],
   },
   'announce.cancel': { ...named, pending: [] },
   signal: { ...named, taken: false, reason: 'repeated' },
