@@ -2,6 +2,7 @@ import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
 import type { AnnouncedFile } from '../../protocol/placement/replica-utility.ts';
 import type { Names } from '../../protocol/sites/resources.ts';
+import type { Pace } from '../http/fills/fill.ts';
 import { isPlaylist } from '../http/prefetch/film.ts';
 import type { Premieres } from '../http/prefetch/premieres.ts';
 
@@ -11,6 +12,8 @@ interface Deps {
   readonly premieres: Premieres;
   readonly names: Names;
   readonly log: Log;
+  /** Takes bandwidth from the replicator. */
+  readonly pace: Pace;
   /** Returns the playlists of preloads whose deadline is near. They are kept fresh like announced ones. */
   preloaded(): Promise<AnnouncedFile[]>;
 }
@@ -37,7 +40,7 @@ export class AnnouncedStarts {
   }
 
   async #run(): Promise<void> {
-    const { premieres, names, log, preloaded } = this.#deps;
+    const { premieres, names, log, pace, preloaded } = this.#deps;
     this.#isDue = true;
     if (this.#isRunning) return;
     this.#isRunning = true;
@@ -45,7 +48,7 @@ export class AnnouncedStarts {
       this.#isDue = false;
       const { announced, order } = this.#latest;
       try {
-        const files = await premieres.prepare([...announced, ...(await preloaded())]);
+        const files = await premieres.prepare([...announced, ...(await preloaded())], pace);
         // A preload expects no number of requests, and fetches its files itself.
         const wanted = files.filter(({ requests }) => requests > 0);
         for (const { named } of wanted)

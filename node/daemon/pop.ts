@@ -316,6 +316,7 @@ export async function startPop(
     premieres: edge.premieres,
     names,
     log,
+    pace: releasing.pace,
     preloaded: releasing.premieres,
   });
   const watching = await openWatching({ ...wired, database, origin }, config, world);

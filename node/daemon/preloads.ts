@@ -39,6 +39,7 @@ export interface PreloadWiring extends Releasing {
   commands(): { readonly releases: PreloadCommands; readonly drafts: Drafts };
   /** Returns the playlists of the preloads whose deadline is near, as announcements without a number of requests. */
   premieres(): Promise<AnnouncedFile[]>;
+  readonly pace: Pace;
   /** Ends the waits for bandwidth. */
   close(): void;
 }
@@ -75,6 +76,7 @@ export function wirePreloads(
       own = read;
     },
     premieres: () => premieresOf(own(), tables, parts),
+    pace: parts.pace,
     downloads: preloadDownloads(parts),
     commands: () => ({
       releases: new PreloadCommands(parts, pop.actors().releases, tables, () => own()),

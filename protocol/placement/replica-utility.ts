@@ -116,6 +116,8 @@ export interface AnnouncedFile extends ReportedDemand {
   readonly isPart?: boolean;
   /** Set if only so many bytes from its start are wanted. */
   readonly bytes?: number | undefined;
+  /** Whether some of `bytes` are not stored. */
+  readonly lacksSlices?: boolean;
 }
 
 /** A file that comes next in a request sequence of `reporter`, with the measured chance that the client requests it. */
@@ -364,7 +366,11 @@ export class ReplicaUtility {
   announce(announced: readonly AnnouncedFile[], now: number): ReplicationRequest[] {
     this.#announced = new Map(announced.map((file) => [file.key16, file]));
     // Skip a file whose start has arrived, or its missing rest would have it ordered again and again.
-    const wanted = announced.filter(({ key16, bytes }) => !bytes || !this.#tracked.stored.has(key16));
+    const { stored } = this.#tracked;
+    const wanted = announced.filter(
+      ({ key16, bytes, lacksSlices }) =>
+        !bytes || !stored.has(key16) || (lacksSlices && bytes <= REPLICA_SHARE_MAX * stored.budgetBytes),
+    );
     const demand = wanted.map(({ key16, size, reporter, requests, start, isPart }) => ({
       resource: this.#tracked.use(key16, size),
       reporter: isPart ? FILM_STARTS : hash32(reporter),

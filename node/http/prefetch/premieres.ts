@@ -7,6 +7,7 @@ import type { AnnouncedFile } from '../../../protocol/placement/replica-utility.
 import { hostName } from '../../../protocol/sites/key.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
+import type { Pace } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
 import { isSelectable, repeatedRequest } from '../fills/requests.ts';
@@ -14,6 +15,7 @@ import type { Fields } from '../semantics/fields.ts';
 import { COMMON_ENCODINGS } from '../semantics/vary.ts';
 import { type Film, type FilmFile, filmOf, isPlaylist, readPlaylist, unreadable } from './film.ts';
 import type { Refresher } from './refresher.ts';
+import { Renewals } from './renewals.ts';
 import type { ReplicaFills } from './replica-fills.ts';
 import { wholeBody } from './whole-body.ts';
 
@@ -25,7 +27,8 @@ import { wholeBody } from './whole-body.ts';
 // refresher keeps all of them fresh, and this file renews what the refresher has left, such as a 404 from before the release.
 //
 // - Only the announced URL travels between PoPs, so a film that changes before its start is followed.
-// - The replicator decides what is replicated. This file only renews what is stored, and adds its other coding.
+// - The replicator decides what is replicated. This file only renews what is stored, and adds its other coding, within the
+//   bandwidth of the replicator.
 
 /** Memory for what stored playlists name, and the overhead of each key in it, bytes. */
 const MEMORY_BYTES = 4 * 1024 * 1024;
@@ -85,25 +88,28 @@ export class Premieres {
     sizeCalculation: ({ files }, id) =>
       files.reduce((sum, { key }) => sum + key.length + KEY_BYTES, id.length + KEY_BYTES),
   });
-  readonly #renewing = new Set<string>();
+  readonly #renewals: Renewals;
 
   constructor(context: EdgeContext, deps: Deps) {
     this.#context = context;
     this.#deps = deps;
+    this.#renewals = new Renewals(context.deps.clock);
   }
 
   /** Replaces the announcements that are in effect. Returns them with the files that their stored playlists name. */
-  async prepare(announced: readonly AnnouncedFile[]): Promise<PremiereFile[]> {
+  async prepare(announced: readonly AnnouncedFile[], pace: Pace): Promise<PremiereFile[]> {
     const all: PremiereFile[] = [];
     for (const file of announced) {
       const [, ...parts] = await this.startOf(file.key16);
-      all.push(
-        file,
-        ...parts.map((named) => ({ ...file, key16: named.key16, bytes: named.bytes, isPart: true, named })),
-      );
+      all.push(file);
+      for (const named of parts) {
+        const { key16, bytes } = named;
+        const lacksSlices = !!bytes && !(await this.#responses(key16)).some((one) => this.#holds(one, bytes));
+        all.push({ ...file, key16, bytes, lacksSlices, isPart: true, named });
+      }
     }
     this.#deps.refresher.announced.replace(all);
-    for (const file of all) this.#keepFresh(file).catch(this.#context.failed);
+    for (const file of all) this.#keepFresh(file, pace).catch(this.#context.failed);
     return all;
   }
 
@@ -147,7 +153,7 @@ export class Premieres {
     return { files: files.length, stored, fresh, obstacle };
   }
 
-  async #keepFresh({ key16, bytes = 0, isPart }: AnnouncedFile): Promise<void> {
+  async #keepFresh({ key16, isPart }: AnnouncedFile, pace: Pace): Promise<void> {
     const { refresher, replication } = this.#deps;
     const now = this.#context.deps.demand.now();
     const responses = await this.#responses(key16);
@@ -156,25 +162,16 @@ export class Premieres {
     if (!site) return;
     const isNear = ({ lifetimeMs }: StoredResponse) => refresher.announced.isNear(key16, lifetimeMs, now);
     for (const { takes, fields } of clientsOf(isPart || isPlaylist(any.replica.key, any.headers))) {
-      const ready = responses.filter((one) => takes(one) && this.#holds(one, bytes) && this.#isFresh(one));
+      const ready = responses.filter((one) => takes(one) && isSuccess(one) && this.#isFresh(one));
       for (const one of ready) refresher.watch(one, now);
-      const id = `${key16} ${fields}`;
       const isDue = responses.some((one) => isNear(one) || (isSuccess(one) && !responses.some(takes)));
-      if (ready.length > 0 || !isDue || this.#renewing.has(id)) continue;
-      this.#renewing.add(id);
-      const how = {
-        source: 'plan',
-        pace: async () => undefined,
-        bytes,
-        fields,
-        isAnnounced: true,
-        skipsPeers: true,
-      } as const;
-      // Ignore a failure: the origin's health has counted it, and the next call tries again.
-      void replication
-        .copy(site, any.replica, how)
-        .catch(() => undefined)
-        .then(() => this.#renewing.delete(id));
+      if (ready.length > 0 || !isDue) continue;
+      // Ask for no slices: they stay valid with their head, and the replicator limits how many are stored.
+      const how = { source: 'plan', pace, fields, isAnnounced: true, skipsPeers: true } as const;
+      this.#renewals.add(`${key16} ${fields}`, async () => {
+        const replica = await replication.copy(site, any.replica, how);
+        return replica !== undefined && this.#context.stored(replica).status < 500;
+      });
     }
   }
 

@@ -7,7 +7,7 @@ import { isExpired } from '../../../node/admin/rpc/results/placements.ts';
 import { hasProblems } from '../../../node/admin/rpc/results/status.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
 import { CALL, openServices } from '../world/services.ts';
-import { DistantCluster, FAR, NEAR, NEIGHBOR } from './world.ts';
+import { DistantCluster, FAR, NEAR, NEIGHBOR, type Options } from './world.ts';
 
 const MINUTE_MS = 60_000;
 const POPS = [NEAR, FAR, NEIGHBOR];
@@ -18,8 +18,13 @@ let cluster: DistantCluster;
 let services: Awaited<ReturnType<typeof openServices>>[];
 afterEach(() => cluster.stop());
 
-async function start(lifetimeS: number, ownRequests: 'on' | 'off' = 'on', end = '#EXT-X-ENDLIST') {
-  cluster = await DistantCluster.start({ prefetch: false }, ownRequests);
+async function start(
+  lifetimeS: number,
+  ownRequests: 'on' | 'off' = 'on',
+  end = '#EXT-X-ENDLIST',
+  options: Options = {},
+) {
+  cluster = await DistantCluster.start({ prefetch: false }, ownRequests, options);
   services = await cluster.finish(
     Promise.all(POPS.map((pop) => openServices(cluster.pop(pop), () => undefined))),
   );
@@ -188,4 +193,44 @@ it('is not ready while one rendition has tokens, but replicates the others', asy
   await cluster.wait(12_000);
   expect(await listed()).toMatchObject({ readyAt: 0, obstacle: expect.stringContaining('a token') });
   expect((await misses()).filter((line) => line.startsWith('/low'))).toEqual([]);
+});
+
+it('renews no more of a huge range than the replicator allows', async () => {
+  await start(3_600, 'on', '', { location: { pops: [], budget: 16 << 20 } });
+  cluster.origin.fields = [['content-type', 'video/mp4']];
+  putPlaylist('/film.m3u8', ended('#EXT-X-BYTERANGE:999999999@0', `all~${12 << 20}.mp4`));
+  await announceIn(MINUTE_MS, false);
+  await cluster.wait(30_000);
+  const { key16 } = await explained(FAR, `${STALE_HOST}/all~${12 << 20}.mp4`);
+  const { replicas } = services[FAR]!.store;
+  const stored = replicas.get(key16 as never).flatMap((head) => replicas.catalogue.storedSlices(head));
+  // A replica may take a fifth of the storage.
+  expect(stored.map(Number).join('')).toBe('111100000000');
+});
+
+it('renews nothing that is missing, but has the replicator complete a start of which a client took the head', async () => {
+  await start(3_600);
+  const path = `/all~${6 << 20}.mp4`;
+  cluster.origin.fields = [['content-type', 'video/mp4']];
+  putPlaylist('/film.m3u8', ended(`#EXT-X-BYTERANGE:${3 << 20}@0`, path));
+  const request = { host: STALE_HOST, path, address: addressIn(FAR, 1), headers: ['range', 'bytes=0-9'] };
+  await cluster.finish(cluster.pop(FAR).request(request));
+  await announceIn(MINUTE_MS, false);
+  await cluster.wait(30_000);
+  expect(await listed()).toMatchObject({ readyAt: 3 });
+});
+
+it('renews less and less often while the origin fails, and is ready soon after it', async () => {
+  await start(10);
+  await announceIn(5 * MINUTE_MS, false);
+  await cluster.wait(20_000);
+  cluster.origin.state = 'down';
+  await cluster.wait(100_000);
+  const before = cluster.origin.requests;
+  await cluster.wait(MINUTE_MS);
+  // Each of 9 files has 2 kinds of client at 3 PoPs, and a PoP asks both its parent and the origin.
+  expect(cluster.origin.requests - before).toBeLessThanOrEqual(9 * 2 * 3 * 2);
+  cluster.origin.state = 'up';
+  await cluster.wait(70_000);
+  expect(await misses()).toEqual([]);
 });
