@@ -8,7 +8,7 @@ import { isPlaylist } from '../../http/prefetch/film.ts';
 import { bytes, counted, span } from '../../platform/terminal.ts';
 import { fileName, listed } from '../../platform/wording.ts';
 import type { Overview } from '../rpc/methods/overview.ts';
-import { isExpired, isReady, obstacleOf, type PlacementSource } from '../rpc/results/placements.ts';
+import { isExpired, type PlacementSource, readinessOf } from '../rpc/results/placements.ts';
 import { type PreloadProgress, progressOf } from '../rpc/results/preload.ts';
 import type { MonitorParts } from './parts.ts';
 import type { MonitoredPopState } from './pops.ts';
@@ -34,9 +34,9 @@ export async function announcedEvents(
     const names = pops.filter((pop) => pop.region === (region ?? pop.region)).map(({ name }) => name);
     const targets = (states.get(key16) ?? []).filter(({ pop }) => names.includes(pop.name));
     const expired = targets.filter(isExpired).length;
-    const obstacle = obstacleOf(targets);
+    const { readyAt, obstacle } = readinessOf(parts, key16, targets);
     const state = isDue(one)
-      ? `Ready at ${targets.filter(isReady).length} of ${counted(names.length, 'PoP')}${expired > 0 ? `, and stored but expired at ${expired}` : ''}.`
+      ? `Ready at ${readyAt} of ${counted(names.length, 'PoP')}${expired > 0 ? `, and stored but expired at ${expired}` : ''}.`
       : `Replication begins ${span(leadMs)} before.`;
     return {
       at,

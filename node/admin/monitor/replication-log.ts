@@ -2,6 +2,7 @@ import {
   AMOUNT_MAX,
   COPY_DETAIL_MAX,
   EXPIRED,
+  PLAYABLE,
   type PopReport,
   type ReplicationReport,
   ROWS_MAX,
@@ -90,7 +91,7 @@ export class ReplicationLog {
   ): Promise<Pick<ReplicationReport, 'state' | 'detail'>> {
     const { edge, store } = this.#parts;
     const isFresh = await edge.premieres.isFresh(key16);
-    const { files, stored, fresh, obstacle }: Readiness = isAnnounced
+    const { files, stored, fresh, isFilm, obstacle }: Readiness = isAnnounced
       ? await edge.premieres.readiness(key16)
       : { files: 1, stored: 1, fresh: Number(isFresh) };
     if (obstacle) return { state: 'missing', detail: obstacle.slice(0, COPY_DETAIL_MAX) };
@@ -101,7 +102,7 @@ export class ReplicationLog {
       return { state: 'pulling', detail: 'being replicated' };
     return fresh < files
       ? { state: 'held', detail: EXPIRED }
-      : { state: isAhead ? 'ahead' : 'held', detail: '' };
+      : { state: isAhead ? 'ahead' : 'held', detail: isFilm ? PLAYABLE : '' };
   }
 
   async #absence(key16: Key16): Promise<Pick<ReplicationReport, 'state' | 'detail'>> {

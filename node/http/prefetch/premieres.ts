@@ -69,6 +69,7 @@ export interface Readiness {
   readonly stored: number;
   /** Those of `stored` that a client gets without a revalidation. */
   readonly fresh: number;
+  readonly isFilm?: boolean;
   /** See `Film.obstacle`. */
   readonly obstacle?: string | undefined;
 }
@@ -150,7 +151,7 @@ export class Premieres {
       stored += Number(byClient.every((some) => some.length > 0));
       fresh += Number(byClient.every((some) => some.some((one) => this.#isFresh(one))));
     }
-    return { files: files.length, stored, fresh, obstacle };
+    return { files: files.length, stored, fresh, isFilm: start.length > 0, obstacle };
   }
 
   async #keepFresh({ key16, isPart }: AnnouncedFile, pace: Pace): Promise<void> {

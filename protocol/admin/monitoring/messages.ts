@@ -124,6 +124,8 @@ const copiedWith = <S extends v.GenericSchema>(kind: S) =>
 
 /** The `detail` of a resource that is `held`, but that no client gets without a revalidation. */
 export const EXPIRED = 'expired';
+/** The `detail` of an announced playlist whose film can start. Older releases say nothing about more than the playlist. */
+export const PLAYABLE = 'ready to play';
 
 /** Maximum length of the `detail` of a resource, characters. */
 export const COPY_DETAIL_MAX = 64;
@@ -131,7 +133,7 @@ export const COPY_DETAIL_MAX = 64;
 /** One resource at one PoP. */
 const copyReport = v.object({
   state: v.picklist(['ahead', 'held', 'pulling', 'missing', 'unneeded']),
-  /** Progress, `EXPIRED`, or the reason why the resource is not replicated. */
+  /** Progress, `EXPIRED`, `PLAYABLE`, or the reason why the resource is not replicated. */
   detail: text(COPY_DETAIL_MAX),
   responses: uint(0xffff_ffff),
   size: whole,

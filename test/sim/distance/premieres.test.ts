@@ -1,4 +1,5 @@
-import { afterEach, expect, it } from 'vitest';
+import { afterEach, expect, it, vi } from 'vitest';
+import { ReplicationLog } from '../../../node/admin/monitor/replication-log.ts';
 import { announce, announceList } from '../../../node/admin/rpc/methods/announce.ts';
 import { explain } from '../../../node/admin/rpc/methods/explain.ts';
 import { preloadCancel, preloadStart } from '../../../node/admin/rpc/methods/preload.ts';
@@ -16,7 +17,10 @@ const START = ['/film.m3u8', '/low.m3u8', '/high.m3u8', '/low-0~900.ts', '/high-
 
 let cluster: DistantCluster;
 let services: Awaited<ReturnType<typeof openServices>>[];
-afterEach(() => cluster.stop());
+afterEach(() => {
+  vi.restoreAllMocks();
+  return cluster.stop();
+});
 
 async function start(
   lifetimeS: number,
@@ -233,4 +237,25 @@ it('renews less and less often while the origin fails, and is ready soon after i
   cluster.origin.state = 'up';
   await cluster.wait(70_000);
   expect(await misses()).toEqual([]);
+});
+
+it('does not count a PoP that knows no films, and holds the playlist', async () => {
+  const near = await start(3_600);
+  await announceIn(MINUTE_MS, false);
+  await cluster.wait(12_000);
+  // This is how releases without films describe a stored playlist.
+  const report = {
+    state: 'held',
+    detail: '',
+    responses: 1,
+    size: 99,
+    copied: null,
+    used: null,
+    worth: null,
+  } as const;
+  vi.spyOn(ReplicationLog.prototype, 'describe').mockResolvedValueOnce(report).mockResolvedValueOnce(report);
+  const { announcements } = await cluster.finish(announceList.call({}, near, CALL));
+  expect(announcements).toMatchObject([{ readyAt: 1, obstacle: expect.stringContaining('older release') }]);
+  vi.spyOn(ReplicationLog.prototype, 'describe').mockResolvedValue(report);
+  expect(await upcoming()).toEqual([expect.stringMatching(/Ready at 0 of 3 PoPs.*older release/)]);
 });

@@ -35,7 +35,7 @@ import {
   siteOfHost,
   splitUrl,
 } from '../results/names.ts';
-import { isReady, obstacleOf, type PlacementSource } from '../results/placements.ts';
+import { type PlacementSource, readinessOf } from '../results/placements.ts';
 import { type PreloadNeeds, targetsOf } from '../results/preload.ts';
 import { ASK_MS, method } from './method.ts';
 
@@ -209,8 +209,7 @@ export const announceList = method({
         by: popName(daemon, by),
         storedAt:
           replicas.holders(key16, daemon.peers.connected()).length + Number(replicas.catalogue.has(key16)),
-        readyAt: placements.get(key16)?.filter(isReady).length ?? 0,
-        obstacle: obstacleOf(placements.get(key16) ?? []) ?? null,
+        ...readinessOf(daemon, key16, placements.get(key16) ?? []),
       })),
     };
   },

@@ -1,5 +1,7 @@
-import { EXPIRED, type ReplicationReport } from '../../../../protocol/admin/monitoring/messages.ts';
+import { EXPIRED, PLAYABLE, type ReplicationReport } from '../../../../protocol/admin/monitoring/messages.ts';
 import type { Key16 } from '../../../../protocol/core/ids.ts';
+import { isPlaylist } from '../../../http/prefetch/film.ts';
+import type { Naming } from './names.ts';
 
 /** One resource at one PoP. `report` is undefined if the PoP has not replied. */
 interface Reported {
@@ -14,10 +16,22 @@ export interface PlacementSource {
 export const isExpired = ({ report }: Reported): boolean =>
   report?.state === 'held' && report.detail === EXPIRED;
 
-/** Whether the first client of the PoP gets a hit. */
-export const isReady = (one: Reported): boolean =>
+const isFresh = (one: Reported): boolean =>
   one.report?.state === 'ahead' || (one.report?.state === 'held' && !isExpired(one));
 
-/** Returns why some PoP will not get ready by waiting. */
-export const obstacleOf = (all: readonly Reported[]): string | undefined =>
-  all.find(({ report }) => report?.state === 'missing')?.report?.detail;
+/** Returns at how many PoPs the first client of an announced resource gets hits, and why others will not by waiting. */
+export function readinessOf(
+  { names, store }: Pick<Naming, 'names' | 'store'>,
+  key16: Key16,
+  all: readonly Reported[],
+): { readonly readyAt: number; readonly obstacle: string | null } {
+  const [own] = store.replicas.get(key16);
+  const playable = all.filter(({ report }) => report?.detail === PLAYABLE);
+  const isFilm = playable.length > 0 || isPlaylist(names.get(key16)?.key ?? own?.key ?? '', own?.headers);
+  const fresh = all.filter(isFresh);
+  const ready = isFilm ? playable : fresh;
+  const missing = all.find(({ report }) => report?.state === 'missing')?.report?.detail;
+  const bare =
+    ready.length < fresh.length ? 'a PoP reports only the playlist, as an older release does' : null;
+  return { readyAt: ready.length, obstacle: missing ?? bare };
+}
