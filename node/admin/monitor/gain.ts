@@ -29,7 +29,7 @@ const DEADLINE_MS = 1_000;
 /** Time for which `status` reuses them, because scripts call it often, real ms. */
 const REUSED_MS = 5_000;
 const STATUS_SITES = 5;
-/** Maximum number of replicas whose freshness is looked up, which may read the disk. */
+/** Maximum number of replicas whose readiness is looked up, which may read the disk. */
 const READY_MAX = 2_048;
 const DAYS = recordTable('gains', gainDay, writtenGainDay);
 
@@ -88,13 +88,14 @@ export class GainReporter {
     return gains.ledger.report(request, present);
   }
 
-  /** Adds the replicas that `sites` lacks: with their site if they are fresh. */
+  /** Adds the replicas that `sites` lacks: with their site if their first client gets hits. */
   async #lookUp(keys: readonly Key16[], sites: Map<Key16, string | undefined>): Promise<void> {
     const { edge, store } = this.#parts;
     for (const key16 of keys) {
       if (sites.has(key16)) continue;
       const [replica] = await store.replicas.load(key16, true);
-      sites.set(key16, (await edge.premieres.isFresh(key16)) ? replica?.site : undefined);
+      const { files, fresh, obstacle } = await edge.premieres.readiness(key16);
+      sites.set(key16, fresh === files && !obstacle ? replica?.site : undefined);
     }
   }
 
