@@ -33,7 +33,11 @@ export interface Skipped {
   tooLong: number;
   /** Optional indexes that the package mirror lacks. */
   lacking: number;
+  /** Playlists that are not read as films. */
+  films: number;
 }
+
+export const SEGMENTS_REMEDY = 'This is a playlist. Add `--segments` to load its film.';
 
 /**
  * Adds what an index names to a draft, and what the indexes among these name. Clients also need the indexes themselves, so
@@ -47,7 +51,7 @@ export async function addIndex(
 ): Promise<Skipped> {
   const first = deps.locate(url);
   const indexes = new Map<string, Named>([[baseOf(first), { url }]]);
-  const skipped = { foreign: 0, tooLong: 0, lacking: 0 };
+  const skipped = { foreign: 0, tooLong: 0, lacking: 0, films: 0 };
   function add(file: Named): void {
     signal.throwIfAborted();
     // A site for all hosts (`*`) must not claim those of third parties.
@@ -60,8 +64,9 @@ export async function addIndex(
       throw new PresageError('INPUT_MALFORMED', `it leads to more than ${INDEXES_MAX} indexes`);
   }
   for (const named of indexes.values()) {
+    const { films } = skipped;
     try {
-      for await (const file of filesOf(draft, named, deps, signal)) add(file);
+      for await (const file of filesOf(draft, named, deps, skipped, signal)) add(file);
     } catch (error) {
       const { code, message, data } = coded(error, 'INPUT_MALFORMED');
       if (named.url === url && data.isNoIndex) {
@@ -73,7 +78,8 @@ export async function addIndex(
       const usual = data.status
         ? 'Check the URL, and that the origin serves it without a login.'
         : 'Check the URL. docs/guides/events.md#preload-files lists the formats that Presage reads. To load only this file, pass its URL to `presage preload -`.';
-      const remedy = code.startsWith('INPUT_') ? usual : data.remedy;
+      const ofInput = skipped.films > films ? SEGMENTS_REMEDY : usual;
+      const remedy = code.startsWith('INPUT_') ? ofInput : data.remedy;
       throw new PresageError(code, `${named.url}: ${message}`, { remedy }, error);
     }
   }
@@ -102,6 +108,7 @@ async function* filesOf(
   draft: PreloadDraft,
   named: Named,
   deps: IndexDeps,
+  skipped: Skipped,
   signal: AbortSignal,
 ): AsyncGenerator<Named> {
   const { index, url, headers, body, isReusable } = await open(draft, named, deps);
@@ -109,13 +116,15 @@ async function* filesOf(
     yield* decompressed(body, codingOf(headers));
   }
   const { head, whole } = await peek(decoded(), ({ length }) => length >= START_BYTES);
+  const isPlaylist = /^\uFEFF?#EXTM3U|<MPD[\s>]/.test(head.toString('utf8', 0, START_BYTES));
   // Check this first, or a playlist with complete URLs would pass for a list.
-  if (deps.takesFilms && /^\uFEFF?#EXTM3U|<MPD[\s>]/.test(head.toString('utf8', 0, START_BYTES))) {
+  if (deps.takesFilms && isPlaylist) {
     // End the body through a loop, which releases it.
     for await (const _ of whole) break;
     draft.add({ ...index, accept: undefined });
     return;
   }
+  if (isPlaylist) skipped.films += 1;
   if (isList(head.toString('utf8', 0, START_BYTES))) {
     const reader = new ListReader('line ', url);
     for await (const lines of linesOf(whole)) yield* lines.flatMap((line) => reader.read(line) ?? []);

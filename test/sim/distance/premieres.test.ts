@@ -6,6 +6,7 @@ import { preloadCancel, preloadStart } from '../../../node/admin/rpc/methods/pre
 import { status } from '../../../node/admin/rpc/methods/status.ts';
 import { isExpired } from '../../../node/admin/rpc/results/placements.ts';
 import { hasProblems } from '../../../node/admin/rpc/results/status.ts';
+import type { PresageError } from '../../../protocol/core/errors.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
 import { CALL, openServices } from '../world/services.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR, type Options } from './world.ts';
@@ -271,4 +272,25 @@ it.each([
   await announceIn(MINUTE_MS, false);
   await cluster.wait(12_000);
   expect((await cluster.finish(near.monitor.gain({ days: 1, limit: 1 }))).summary).not.toContain('ready');
+});
+
+it('names --segments for any playlist, and still loads what it takes for a list', async () => {
+  const near = await start(3_600);
+  const printed = async (path: string, body: string) => {
+    putPlaylist(path, body);
+    const params = { index: `http://${STALE_HOST}${path}`, dryRun: true };
+    return cluster.finish(
+      preloadStart.call(params, near, CALL).then(
+        (result) => preloadStart.print?.(result as never),
+        (error: PresageError) => error.data.remedy,
+      ),
+    );
+  };
+  const segments = [1, 2].map((index) => `http://${STALE_HOST}/${index}~900.ts`);
+  expect(await printed('/a.m3u8', ended(...segments))).toMatch(/^2 files.*--segments/s);
+  expect(await printed('/bare', ended('1~900.ts'))).toMatch(/^1 file.*--segments/s);
+  expect(await printed('/manifest', '<MPD></MPD>')).toMatch(/^1 file.*--segments/s);
+  expect(await printed('/b.m3u8', ended('https://elsewhere.test/1.ts'))).toContain('--segments');
+  expect(await printed('/c.m3u8', ended(...segments, 'a b.ts'))).toContain('--segments');
+  expect(await printed('/list', segments.join('\n'))).not.toContain('--segments');
 });

@@ -20,7 +20,7 @@ import type { ClusterDocuments } from '../../../cluster/documents.ts';
 import { isPlaylist } from '../../../http/prefetch/film.ts';
 import type { Drafts, LocatedFile, PreloadDraft } from '../../../http/preload/drafts.ts';
 import { addFilms } from '../../../http/preload/films.ts';
-import { addIndex } from '../../../http/preload/indexes.ts';
+import { addIndex, SEGMENTS_REMEDY } from '../../../http/preload/indexes.ts';
 import { survey } from '../../../http/preload/survey.ts';
 import { bytes, counted, instant as formatInstant, printable, table } from '../../../platform/terminal.ts';
 import { boolean, choice, count, instant, integer, list, nullable, text } from '../results/fields.ts';
@@ -110,7 +110,9 @@ export const preloadStart = method({
     skipped: count('URLs in the index that are left out: those of other hosts, and the next two kinds'),
     tooLong: count('URLs that are too long to be stored'),
     lacking: count('Package lists that the index names and the origin lacks'),
-    barePlaylists: count('Playlists in a preload without `segments`, if it has no other files'),
+    barePlaylists: count(
+      'Playlists in a preload without `segments`, if it has no other files, or if `index` is one',
+    ),
     skippedSegments: count(
       'URLs in playlists that are left out: those of other sites, with a token, or which a rule passes on',
     ),
@@ -133,6 +135,7 @@ export const preloadStart = method({
       foreign = 0,
       tooLong = 0,
       lacking = 0,
+      films = 0,
     } = params.index === undefined ? {} : await addIndex(drafted, params.index, indexing, signal);
     const skippedSegments = params.segments ? await addFilms(drafted, preloads.parts, signal) : 0;
     const named = drafted.files();
@@ -160,9 +163,11 @@ export const preloadStart = method({
     if (!first)
       throw new PresageError('INPUT_MALFORMED', 'the list names no file', {
         remedy:
-          foreign > 0
-            ? 'The index names only other hosts. Use the URL by which clients request it.'
-            : 'Check the list.',
+          films > 0
+            ? SEGMENTS_REMEDY
+            : foreign > 0
+              ? 'The index names only other hosts. Use the URL by which clients request it.'
+              : 'Check the list.',
       });
     const pops = outlooksOf(daemon, parts, await preloads.collect(first.id), operator.charters.current());
     const started = !params.dryRun && (params.force || pops.every(({ verdict }) => verdict !== 'no-room'));
@@ -184,7 +189,7 @@ export const preloadStart = method({
       skipped: foreign + tooLong + lacking,
       tooLong,
       lacking,
-      barePlaylists: !params.segments && playlists.length === named.length ? playlists.length : 0,
+      barePlaylists: !params.segments && playlists.length === named.length ? playlists.length : films,
       skippedSegments,
     };
   },
@@ -207,7 +212,7 @@ export const preloadStart = method({
       lacking > 0 && `skipped ${counted(lacking, 'package list')} that the origin lacks`,
       skippedSegments > 0 && `warning: ${skippedText(skippedSegments)}`,
       barePlaylists > 0 &&
-        `warning: this loads ${counted(barePlaylists, 'playlist')}, but no segments; add --segments to load the whole film`,
+        `warning: this does not read ${counted(barePlaylists, 'playlist')} as a film; add --segments to load all segments`,
       result.started ? `preload ${result.id} has started` : 'nothing was started',
     ]
       .filter((line) => line !== false)
