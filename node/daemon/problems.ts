@@ -6,7 +6,6 @@ import type { ConsensusStatus } from '../../protocol/consensus/decision/particip
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
 import { PROBLEM_CODES, type Problem, problem } from '../../protocol/core/problems.ts';
-import { isLate } from '../../protocol/replication/preload/progress.ts';
 import { charterProblems } from '../admin/monitor/charter-problems.ts';
 import { checkProblems } from '../admin/monitor/checks.ts';
 import type { Clocks } from '../admin/monitor/clocks.ts';
@@ -343,7 +342,10 @@ function* siteProblems({ clock, fronts: { own }, sites, waits }: Examined): Iter
 function* preloadProblems({ releases, clock }: Examined): Iterable<Problem> {
   for (const [id, parts] of Map.groupBy(releases.own(), ({ preload }) => preload.id)) {
     const hasFailed = parts.some(({ report }) => report.failed > 0);
-    if (!hasFailed && !parts.some(({ preload, report }) => isLate(preload, report, clock.now()))) continue;
+    const isLate = parts.some(
+      ({ preload: { at }, isLoading }) => isLoading && at !== undefined && clock.now() > at,
+    );
+    if (!hasFailed && !isLate) continue;
     yield problem(
       'PRELOAD_FAILED',
       `the preload ${id} ${hasFailed ? 'has failed' : 'has missed its deadline'}`,

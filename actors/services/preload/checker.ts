@@ -60,6 +60,8 @@ class PageCheck {
   held = 0;
   expiring = 0;
   failed = 0;
+  /** Whether a file has failed of which nothing is kept from an earlier check. */
+  isLacking = false;
   examples: Report['examples'] = [];
   /** Set if all files are held. */
   proof: string | undefined;
@@ -137,6 +139,13 @@ export class PreloadChecker {
       proof: proofs.length === pageCount(this.#preload) ? hash('sha256', proofs.join('')) : undefined,
       examples: checks.flatMap(({ examples }) => examples).slice(0, EXAMPLES_MAX),
     };
+  }
+
+  /** See `OwnPreload.isLoading`. */
+  get isLoading(): boolean {
+    return (
+      this.#visited < pageCount(this.#preload) || this.#checks.values().some(({ isLacking }) => isLacking)
+    );
   }
 
   /** Bytes that are expected, and not kept yet. 0 once each file has been tried. */
@@ -260,7 +269,9 @@ export class PreloadChecker {
     const fetchers = () => this.#fetchersOf(Math.floor(index / PAGE_FILES));
     const outcome = yield* wait(this.#downloads.hold(file, index, before, fetchers).catch(unavailable));
     this.#count(check, file, index, outcome);
-    return this.#replace(before, outcome);
+    const finding = this.#replace(before, outcome);
+    if (finding.failure && finding.kept.length === 0) check.isLacking = true;
+    return finding;
   }
 
   /** Prefers PoPs that have finished this page, or this PoP would fetch their files from the origin again. */

@@ -55,6 +55,8 @@ export interface Downloads {
 export interface OwnPreload {
   readonly preload: Preload;
   readonly report: Report;
+  /** Whether this PoP has yet to get some file for the first time. A renewal that fails does not count. */
+  readonly isLoading: boolean;
 }
 
 export interface PreloadsDeps extends Pick<World, 'demand'> {

@@ -189,7 +189,7 @@ class Preloads implements Behavior<Message> {
 
   own(): OwnPreload[] {
     return [...this.#entries.values()].flatMap(({ preload, checker }) =>
-      checker?.isTarget ? [{ preload, report: checker.report() }] : [],
+      checker?.isTarget ? [{ preload, report: checker.report(), isLoading: checker.isLoading }] : [],
     );
   }
 

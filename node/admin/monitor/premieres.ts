@@ -53,7 +53,7 @@ export async function preloadEvents(parts: MonitorParts, reports: readonly PopRe
     ...reports
       .flatMap(({ problems }) => problems)
       .flatMap(({ code, subject }) => (code === 'PRELOAD_FAILED' ? subject : [])),
-    ...releases.own().flatMap(({ preload, report }) => (report.proof ? [] : preload.id)),
+    ...releases.own().flatMap(({ preload, isLoading }) => (isLoading ? preload.id : [])),
   ]);
   const shown = ((await atMost(clock, PRELOADS_MS, releases.all())) ?? [])
     .filter((one) => isActive(one, clock.now()) && (open.has(one.id) || timeOf(one) > clock.now()))

@@ -1,4 +1,4 @@
-import { type Preload, pageCount } from './preload.ts';
+import type { Preload } from './preload.ts';
 
 /** Why a PoP does not hold a file. Only `unavailable` usually ends without the operator. */
 export const FAILURES = {
@@ -63,10 +63,6 @@ export function stateOfReport({ files }: Preload, { proof, held, failed }: Repor
   if (proof !== undefined) return 'confirmed';
   return failed > 0 && held + failed === files ? 'failed' : 'copying';
 }
-
-/** Whether a PoP lacks files after the deadline. A check after a purge or a restart does not count until a file fails. */
-export const isLate = (preload: Preload, { pages, examples }: Report, now: number): boolean =>
-  now > (preload.at ?? now) && (pages < pageCount(preload) || examples.length > 0);
 
 interface PopProgress {
   readonly site: string;

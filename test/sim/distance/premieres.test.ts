@@ -294,3 +294,18 @@ it('names --segments for any playlist, and still loads what it takes for a list'
   expect(await printed('/c.m3u8', ended(...segments, 'a b.ts'))).toContain('--segments');
   expect(await printed('/list', segments.join('\n'))).not.toContain('--segments');
 });
+
+it('does not call a punctual preload late when a later renewal fails', async () => {
+  const near = await start(120);
+  const params = {
+    files: [{ url: `http://${STALE_HOST}/a~900.zip` }],
+    at: Math.floor(near.clock.now()) + 10_000,
+  };
+  await cluster.finish(preloadStart.call(params, near, CALL));
+  await cluster.wait(20_000);
+  cluster.origin.state = 'down';
+  await cluster.wait(140_000);
+  expect(near.releases.own()[0]?.report.examples).toMatchObject([{ reason: 'unavailable' }]);
+  expect(near.problems(undefined as never).map(({ code }) => code)).not.toContain('PRELOAD_FAILED');
+  expect(await upcoming()).toEqual([]);
+});
