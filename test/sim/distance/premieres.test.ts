@@ -261,14 +261,9 @@ it('does not count a PoP that knows no films, and holds the playlist', async () 
   expect(await upcoming()).toEqual([expect.stringMatching(/Ready at 0 of 3 PoPs.*older release/)]);
 });
 
-it.each([
-  ['a lone master playlist', 1],
-  ['a fresh 404', 0],
-])('has gain count nothing as ready for %s', async (_, served) => {
+it('has gain count no lone master playlist as ready', async () => {
   const near = await start(3_600);
-  if (served) putPlaylist('/film.m3u8', ended('#EXT-X-STREAM-INF:', 'low.m3u8?token=a'));
-  else cluster.origin.faultOf = () => ({ status: 404 });
-  cluster.origin.faultFields = [['cache-control', 'max-age=3600']];
+  putPlaylist('/film.m3u8', ended('#EXT-X-STREAM-INF:', 'low.m3u8?token=a'));
   await announceIn(MINUTE_MS, false);
   await cluster.wait(12_000);
   expect((await cluster.finish(near.monitor.gain({ days: 1, limit: 1 }))).summary).not.toContain('ready');

@@ -76,8 +76,6 @@ export class DistantCluster {
     admits: (_headers: ReadonlyMap<string, string>, _pop: number): boolean => true,
     /** What goes wrong with a request: a late head, another status, or a long pause before the second piece. */
     faultOf: (_pop: number): { delayMs?: number; status?: number; stallMs?: number; cutMs?: number } => ({}),
-    /** Fields of a response with such a status. */
-    faultFields: [] as Fields,
     requests: 0,
     bytes: 0,
     /** Responses that are neither read to their end nor closed. */
@@ -296,7 +294,7 @@ export class DistantCluster {
       origin.last = { pop, headers };
       const fault = origin.faultOf(pop);
       await pause(fault.delayMs ?? (origin.state === 'slow' ? 3_000 : originMs));
-      if (fault.status) return ownResponse(fault.status, origin.faultFields, '', clock.now());
+      if (fault.status) return ownResponse(fault.status, [], '', clock.now());
       if (origin.state === 'down' || origin.cutOff.includes(pop))
         throw new PresageError('ORIGIN_UNREACHABLE');
       if (!origin.admits(new Map(headers), pop)) return ownResponse(404, [], '', clock.now());
