@@ -11,15 +11,34 @@ export interface Followers {
   readonly watched: number;
   /** Share of the files that get a follower. */
   readonly share: number;
+  /** Clients of a file at each PoP, within ten seconds. Default: 1. */
+  readonly viewers?: number;
+  /** Time from the first client of `p0` to that of `p1`, s. */
+  readonly lagS: number;
 }
 
-/** A client of `p0` reads each new file to its end. Two minutes later, one of `p1` may open it. */
-export function followers({ videos, extension, size, watched, share }: Followers): LoggedRequest[] {
+/** A client of `p0` reads each new file to its end. Later, one of `p1` may open it. */
+export function followers({
+  videos,
+  extension,
+  size,
+  watched,
+  share,
+  viewers = 1,
+  lagS,
+}: Followers): LoggedRequest[] {
   return Array.from({ length: videos }, (_, video) => {
     const first = { at: START_MS + 20_000 * video, key: `/${video}.${extension}`, range: { start: 0, size } };
-    const follower = { ...first, at: first.at + 120_000, client: `${video}.p1`, bytes: watched };
+    const follower = { ...first, at: first.at + 1_000 * lagS, client: `${video}.p1`, bytes: watched };
     const isFollowed = (video * 0.618_034) % 1 < share;
-    return [{ ...first, client: `${video}.p0`, bytes: size }, ...(isFollowed ? [follower] : [])];
+    return [{ ...first, client: `${video}.p0`, bytes: size }, ...(isFollowed ? [follower] : [])].flatMap(
+      (request) =>
+        Array.from({ length: viewers }, (_unused, viewer) => ({
+          ...request,
+          at: request.at + Math.floor((10_000 * viewer) / viewers),
+          client: viewer === 0 ? request.client : `${viewer}.${request.client}`,
+        })),
+    );
   }).flat();
 }
 

@@ -4,7 +4,7 @@ import { REACTIVE_POLICIES } from '../../../node/cli/simulation/policies.ts';
 import { PresagePolicy } from '../../../node/cli/simulation/presage.ts';
 import { type Policy, Replay } from '../../../node/cli/simulation/replay.ts';
 import { slicesOf, withSlices } from '../../../node/cli/simulation/slices.ts';
-import { TraceBuilder, topLevelDomain } from '../../../node/cli/simulation/trace.ts';
+import { type LoggedRequest, TraceBuilder, topLevelDomain } from '../../../node/cli/simulation/trace.ts';
 import { DOWNLOAD_BYTES_MAX, SLICE_BYTES as MIB } from '../../../protocol/core/slices.ts';
 import { Sightings } from '../../../protocol/placement/sightings.ts';
 import { KINDS } from '../../../protocol/sites/file-types.ts';
@@ -15,10 +15,14 @@ import { type Followers, followers, library } from '../../bench/video-loads.ts';
 const ROOMY = { storage: 1e13, bandwidth: 50 << 20 };
 const VIDEOS = 120;
 
-/** Returns the mean share of the start, of what followers skip, and of the whole file that the second PoP has before them. */
-function inPlace(load: Pick<Followers, 'size' | 'watched' | 'share'> & Partial<Followers>) {
+/** Returns the mean share of the start, of what followers skip, and of the whole file that the second PoP has before them, and the share of the replicated bytes that stay unused. */
+function inPlace(
+  load: Pick<Followers, 'size' | 'watched' | 'share'> & Partial<Followers>,
+  others: readonly LoggedRequest[] = [],
+) {
+  const all = { videos: VIDEOS, extension: 'mp4', lagS: 120, ...load };
   const builder = new TraceBuilder();
-  for (const request of followers({ videos: VIDEOS, extension: 'mp4', ...load })) builder.add(request);
+  for (const request of [...followers(all), ...others]) builder.add(request);
   const files = builder.finish(
     2,
     topLevelDomain,
@@ -35,12 +39,17 @@ function inPlace(load: Pick<Followers, 'size' | 'watched' | 'share'> & Partial<F
   );
   const held: number[][] = [];
   for (let file = VIDEOS / 2; file < VIDEOS; file += 1)
-    replay.schedule(files.at[files.resource.indexOf(file)]! + 119, () =>
+    replay.schedule(files.at[files.resource.indexOf(file)]! + all.lagS - 1, () =>
       held.push(slicesOf(trace, file).map((slice) => Number(replay.has(1, slice)))),
     );
-  replay.run();
+  const { wastedBytes, prefetchedBytes } = replay.run();
   const share = (from: number, to?: number) => mean(held.map((slices) => mean(slices.slice(from, to))));
-  return { start: share(0, 2), unwatched: share(load.watched / MIB), all: share(0) };
+  return {
+    start: share(0, 2),
+    unwatched: share(load.watched / MIB),
+    all: share(0),
+    unused: wastedBytes / prefetchedBytes,
+  };
 }
 
 describe('A video that is watched at another PoP', () => {
@@ -50,13 +59,23 @@ describe('A video that is watched at another PoP', () => {
     [12, 5],
     [40, 20],
   ])('sends its start ahead, and not what viewers skip: %i MiB, of which they watch %i', (size, watched) => {
-    const { start, unwatched } = inPlace({ size: size * MIB, watched: watched * MIB, share: 0.6 });
+    const { start, unwatched, unused } = inPlace({ size: size * MIB, watched: watched * MIB, share: 0.6 });
     expect(start).toBeGreaterThan(0.9);
     expect(unwatched).toBeLessThan(0.05);
+    expect(unused).toBeLessThanOrEqual(0.5);
   });
 
   it('travels whole if nearly all are watched to their end here too', () => {
     expect(inPlace({ size: 12 * MIB, watched: 12 * MIB, share: 0.9 }).all).toBeGreaterThan(0.9);
+  });
+
+  it('travels whole if it is viral, among videos of which viewers watch only the start', () => {
+    const load = { videos: VIDEOS, extension: 'mp4', size: 12 * MIB, lagS: 60 };
+    const others = followers({ ...load, watched: 2 * MIB, share: 0.6 }).map((one) => ({
+      ...one,
+      key: `/other${one.key}`,
+    }));
+    expect(inPlace({ ...load, watched: 12 * MIB, share: 1, viewers: 20 }, others).all).toBeGreaterThan(0.9);
   });
 
   it('leaves its rest to reading ahead at a chance at which a download travels whole', () => {
