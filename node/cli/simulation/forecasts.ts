@@ -14,7 +14,9 @@ export const HORIZON_S = 7_200;
 const FORECASTS_PER_REQUEST = 1 / 64;
 /**
  * A resource without news may still have a daily peak ahead. Each request pays the same share again for those that were
- * requested at this time yesterday, and any log may have this many of their forecasts.
+ * requested at this time yesterday. That only bounds the time of a long replay, but it would starve a short one: a file with
+ * 40 requests a day earns less than one forecast a day, and would miss peaks that the daemon foresees. So each replay starts
+ * with this credit. It is a budget, and no parameter of a model: it takes as long as the forecasts that 32,000 requests pay for.
  */
 const FREE_QUIET_FORECASTS = 500;
 const DAY_S = 86_400;

@@ -235,14 +235,20 @@ test('simulate says that parents bring the gain if no URL repeats', async () => 
   );
 });
 
-test('simulate keeps the file of a daily peak fresh on a forecast', async () => {
-  const rows = Array.from({ length: 1_000 }, (_, n) => {
-    const [day, reader] = [Math.floor(n / 200), n % 200];
-    return `${1.7e9 + 86_400 * day + 9 * reader},10.0.${reader}.1,/menu.pdf,200,50000,`;
-  });
-  const text = await run({ ...tableOf('menu.csv', rows), pops: '1', lifetime: '1h' });
-  const { policies } = JSON.parse(text) as { policies: ReplayOutcome[] };
-  const hits = Object.fromEntries(policies.map(({ policy, hitRatio }) => [policy, hitRatio]));
-  // The cycle is known after three days.
-  expect(hits).toMatchObject({ 'no-forecasts': 0.995, presage: 0.997 });
-});
+test.each([
+  [200, 0.995, 0.997],
+  [40, 0.975, 0.985],
+])(
+  'simulate keeps the file of a daily peak of %i requests fresh on a forecast',
+  async (readers, without, presage) => {
+    const rows = Array.from({ length: 5 * readers }, (_, n) => {
+      const [day, reader] = [Math.floor(n / readers), n % readers];
+      return `${1.7e9 + 86_400 * day + 9 * reader},10.0.${reader}.1,/menu.pdf,200,50000,`;
+    });
+    const text = await run({ ...tableOf('menu.csv', rows), pops: '1', lifetime: '1h' });
+    const { policies } = JSON.parse(text) as { policies: ReplayOutcome[] };
+    const hits = Object.fromEntries(policies.map(({ policy, hitRatio }) => [policy, hitRatio]));
+    // The cycle is known after three days.
+    expect(hits).toMatchObject({ 'no-forecasts': without, presage });
+  },
+);
