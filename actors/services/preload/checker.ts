@@ -144,7 +144,8 @@ export class PreloadChecker {
   /** See `OwnPreload.isLoading`. */
   get isLoading(): boolean {
     return (
-      this.#visited < pageCount(this.#preload) || this.#checks.values().some(({ isLacking }) => isLacking)
+      this.#visited < pageCount(this.#preload) ||
+      [...this.#checks.values()].some(({ isLacking }) => isLacking)
     );
   }
 

@@ -87,7 +87,7 @@ export async function readPlaylist(
   for (let steps = 1; ; steps += 1) {
     const { done, value: part } = scanning.next();
     if (done) {
-      const obstacle = withheld.isSubsetOf(taken) ? undefined : WITHHELD;
+      const obstacle = [...withheld].every((track) => taken.has(track)) ? undefined : WITHHELD;
       return { files: [...files.values()], isLive: part, skipped, hasMedia: taken.size > 0, obstacle, steps };
     }
     if (steps > STEPS_MAX) throw tooMany(STEPS_MAX, 'steps of parsing');
