@@ -176,7 +176,7 @@ describe.skipIf(process.platform !== 'linux')('A daemon with two HTTP threads', 
     let [version, film] = [1, bodyOf('/film', 1, 24_000_000)];
     const origin = createServer(({ url, headers }, response) => {
       const body = url === '/film.bin' ? film : text;
-      const [etag, type] = [`"${version}"`, body === text ? 'text/css' : 'application/octet-stream'];
+      const [etag, type] = [`"${version}"`, body === text ? 'text/css' : 'video/mp4'];
       const fields = {
         etag,
         'content-type': type,

@@ -50,7 +50,7 @@ async function begin(
   return {
     ranges,
     open,
-    read: async (range?: string) => buffer((await open(range)).body),
+    read: async (range?: string, path?: string) => buffer((await open(range, path)).body),
     sizes: () => stored().map(({ size }) => size),
     slices: () => stored().filter(({ key }) => sliceOf(key)).length,
   };
@@ -67,11 +67,12 @@ describe('A download', () => {
   });
 
   it.each([
-    ['it is a video', 'video/mp4', undefined],
-    ['it begins with a range', 'application/zip', 'bytes=0-'],
-  ])('is sliced if %s', async (_, type, range) => {
+    ['it is a video', 'video/mp4', undefined, '/file'],
+    ['its name is that of a video', 'application/octet-stream', undefined, '/file.mp4'],
+    ['it begins with a range', 'application/zip', 'bytes=0-', '/file'],
+  ])('is sliced if %s', async (_, type, range, path) => {
     const { read, slices } = await begin(undefined, type);
-    expect((await read(range)).equals(FILE)).toBe(true);
+    expect((await read(range, path)).equals(FILE)).toBe(true);
     await expect.poll(slices).toBe(13);
   });
 

@@ -218,7 +218,10 @@ export class Slicer {
   isDownload(request: FillRequest, { status, headers }: OriginResponse, { size }: SlicedFile): boolean {
     // A slow client cannot follow an encrypted file while it is written, and would wait for its end.
     if (status !== 200 || request.resolved.site.private) return false;
-    return !isSliced({ size, isMedia: isAudioOrVideo(headers) }, this.#context.options.downloadBytesMax);
+    return !isSliced(
+      { size, isMedia: isAudioOrVideo(request.resolved.key, headers) },
+      this.#context.options.downloadBytesMax,
+    );
   }
 
   #describe(request: FillRequest, response: OriginResponse, size: number): SlicedFile | undefined {
