@@ -90,7 +90,7 @@ export const networkRangeOf = (address: string): string => rangeOf(address, 3, 6
 /** Keeps so many bytes of an address of each version. Returns an empty text for a local socket. */
 function rangeOf(address: string, ofV4: number, ofV6: number): string {
   if (address === '') return '';
-  const bytes = Uint8Array.from(senderAddress(address));
+  const bytes = senderAddress(address).slice();
   if (bytes.length === 16) return `${ipaddr.fromByteArray([...bytes.fill(0, ofV6)])}/${8 * ofV6}`;
   return addressText(bytes.fill(0, ofV4)) + (ofV4 < 4 ? `/${8 * ofV4}` : '');
 }

@@ -38,9 +38,9 @@ export class SeenRequests implements TapSink {
     const { clients, networks, agents } = this.senders;
     const network = networkRangeOf(address);
     this.top.add(request, weight, now);
-    clients.add({ ...request, url: this.#keepsAddresses ? clientRangeOf(address) : network }, weight, now);
-    networks.add({ ...request, url: network }, weight, now);
-    agents.add({ ...request, url: request.agent ?? '' }, weight, now);
+    clients.add(request, weight, now, this.#keepsAddresses ? clientRangeOf(address) : network);
+    networks.add(request, weight, now, network);
+    agents.add(request, weight, now, request.agent ?? '');
   }
 
   show(tail: string, request: SeenRequest): void {

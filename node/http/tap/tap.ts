@@ -38,6 +38,8 @@ const LARGE_BYTES = 1 << 20;
 const STRATA = 5;
 /** Enough for all tails, and for those that have just ended. */
 const ALLOWANCES_MAX = 64;
+/** Number of recent user agents whose shown form is kept. A few send most requests. */
+const AGENTS_MAX = 256;
 
 /** A finished request, with its whole URL. */
 export interface Tapped {
@@ -65,6 +67,7 @@ export class RequestTap {
   readonly #share: number;
   readonly #samplers: readonly Sampler[];
   readonly #allowances = new BoundedMap<string, TokenBucket>(ALLOWANCES_MAX);
+  readonly #agents = new BoundedMap<string, string>(AGENTS_MAX);
 
   /** @param share this thread's part of the limits */
   constructor(sink: TapSink, clock: Clock, share = 1) {
@@ -125,9 +128,8 @@ export class RequestTap {
       site,
       network,
       method: method.slice(0, LABEL_MAX),
-      // Without the copy, a substring would keep the whole request head in memory.
-      url: Buffer.from(shownUrl(url)).toString(),
-      agent: Buffer.from(shownAgent(headerOf(head, 'user-agent'))).toString(),
+      url: copyOf(shownUrl(url)),
+      agent: this.#shownAgent(headerOf(head, 'user-agent')?.slice(0, 2 * AGENT_MAX) ?? ''),
       status,
       cache: source.kind,
       cause: causeOf(status, source)?.slice(0, CAUSE_MAX) ?? null,
@@ -135,11 +137,19 @@ export class RequestTap {
       waitMs: Math.max(0, Math.round(1000 * waitMs) / 1000),
     };
   }
+
+  /** Removes tokens, because some programs put the id of their installation into the header. */
+  #shownAgent(header: string): string {
+    const known = this.#agents.get(header);
+    if (known !== undefined) return known;
+    const shown = copyOf(replaceTokens(header, () => OMITTED).slice(0, AGENT_MAX));
+    this.#agents.set(copyOf(header), shown);
+    return shown;
+  }
 }
 
-/** Some programs put the id of their installation into the header. */
-const shownAgent = (agent = ''): string =>
-  replaceTokens(agent.slice(0, 2 * AGENT_MAX), () => OMITTED).slice(0, AGENT_MAX);
+/** Without a copy, a substring would keep the whole request head in memory. */
+const copyOf = (text: string): string => Buffer.from(text).toString();
 
 function stratumOf({ status, bytes, source }: Tapped['served']): number {
   if (status >= 400) return status >= 500 ? 0 : 1;

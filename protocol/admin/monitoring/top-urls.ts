@@ -7,7 +7,6 @@ import {
   TOP_SPAN_MAX_MS,
   type TopReport,
   type TopRequest,
-  URL_SUMS,
   type UrlRow,
   type UrlSums,
 } from './request-messages.ts';
@@ -44,7 +43,13 @@ export const emptySums = (): UrlSums => ({
 });
 
 export function addSums(total: UrlSums, part: UrlSums): UrlSums {
-  for (const name of URL_SUMS) total[name] += part[name];
+  // Name each field. A loop over the names is several times slower, and this runs for each sampled request.
+  total.requests += part.requests;
+  total.bytes += part.bytes;
+  total.misses += part.misses;
+  total.clientErrors += part.clientErrors;
+  total.serverErrors += part.serverErrors;
+  total.waitMs += part.waitMs;
   return total;
 }
 
@@ -75,15 +80,16 @@ interface Minute {
 }
 
 /**
- * The URLs, or the senders in their place, that led a ranking at this PoP, for each minute of the last hour. A URL that is dropped loses its sums of
- * that minute, so those of rare URLs are too low. Times are monotonic ms.
+ * The URLs, or the senders in their place, that led a ranking at this PoP, for each minute of the last hour. A URL that
+ * is dropped loses its sums of that minute, so those of rare URLs are too low. Times are monotonic ms.
  */
 export class TopUrls {
   /** Oldest first. */
   #minutes: Minute[] = [];
 
-  /** Counts a request that stands for `weight` similar ones. */
-  add({ site, url, status, cache, cause, bytes, waitMs }: SeenRequest, weight: number, now: number): void {
+  /** Counts a request that stands for `weight` similar ones. For a ranking of senders, `url` is the sender. */
+  add(request: SeenRequest, weight: number, now: number, url = request.url): void {
+    const { site, status, cache, cause, bytes, waitMs } = request;
     const minute = this.#current(now);
     const isError = status >= 400 && status !== CLIENT_LEFT;
     const row = {
