@@ -25,6 +25,7 @@ describe('What one client or purge does to the others', () => {
     async (threads) => {
       const origin = new FileOrigin();
       onTestFinished(() => origin.close());
+      origin.fields = { 'content-type': 'video/mp4' };
       const film = origin.put('/film', randomBytes(40 * MIB), '"same"');
       const { pop, url, get, isHit } = await start(await origin.listen(), `PRESAGE_HTTP_THREADS=${threads}`);
       await expect.poll(() => isHit('/film')).toBe(true);

@@ -10,9 +10,10 @@ const METHODS = ['PUT', 'POST'];
 const send = ({ ready }: Daemon, method: string, path: string) =>
   http({ url: ready.http + path, method, headers: { host: 'www.test' } });
 
-/** Starts an origin with a large file for each method. All versions of a file have the same size and ETag. */
+/** Starts an origin with a video for each method, which is stored in slices. All versions of a file have the same size and ETag. */
 async function begin() {
   const origin = new FileOrigin();
+  origin.fields = { 'content-type': 'video/mp4' };
   const url = await origin.listen();
   onTestFinished(() => origin.close());
   const replace = (path: string) => origin.put(path, randomBytes(10 * MIB), '"same"');

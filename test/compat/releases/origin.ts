@@ -39,7 +39,7 @@ export async function openOrigin(port: number, changed: readonly string[] = []):
     if (changed.length > 0 && body.length > HEAD_BYTES && !headers.range)
       response.setHeader(REFETCHED, 'yes');
     if (!path.startsWith('/plain/')) response.setHeader('cache-control', 'public, max-age=2000000000');
-    response.setHeader('content-type', 'application/octet-stream');
+    response.setHeader('content-type', nameOf(path) === 'sliced' ? 'video/mp4' : 'application/octet-stream');
     response.setHeader('accept-ranges', 'bytes');
     response.setHeader('surrogate-key', nameOf(path));
     if (language) response.setHeader('vary', 'accept-language');
