@@ -127,10 +127,17 @@ describe('Demo clients', () => {
     const bytes = seen.reduce((sum, one) => sum + one.bytes, 0);
     const fetches = await origin.remote.fetches();
     expect([fetches.length, fetches.reduce((sum, one) => sum + one.bytes, 0)]).toEqual([100, bytes]);
-    // A response with scope 12 covers a whole region. Until it arrives, each /24 needs its own query.
     const regions = new Set(dns.subnets.map((subnet) => network(subnet, 12)));
     expect(regions).toEqual(new Set(['127.16.0.0', '127.32.0.0']));
-    expect(dns.subnets.length).toBeLessThanOrEqual(7);
+  });
+
+  it('use a response for the whole network that its scope covers', async () => {
+    const dns = await nameServer('127.0.0.1', 12);
+    closing.push(dns.close);
+    const [resolver] = (await clientsFor([dns.server])).resolvers;
+    for (const client of ['127.16.1.1', '127.17.2.1', '127.32.1.1'])
+      await resolver!.resolve(DEMO_HOST, client);
+    expect(new Set(dns.subnets)).toEqual(new Set(['127.16.1.0', '127.32.1.0']));
   });
 
   it('wait for a slow name server if no other one replies', async () => {
