@@ -144,7 +144,8 @@ class Stage {
           ? filesOf(size, BYTES.hits / size, (at) => at % stored)
           : filesOf(size, BYTES.misses / size, () => this.#serial++);
       const lanes = [ours, ...others].map((lane) => ({ ...lane, rates: [] as number[] }));
-      for (const { server } of isHit ? lanes : [])
+      // Request each file twice. With cookies, only the second request may fill the cache.
+      for (const { server } of isHit ? [...lanes, ...lanes] : [])
         await load(
           server,
           traffic,
