@@ -22,6 +22,9 @@ import { HOSTS_MAX } from '../../protocol/cluster/charter/size.ts';
 import { watchIntervalMs, watchList } from '../../protocol/cluster/charter/watch.ts';
 import type { SiteId } from '../../protocol/core/ids.ts';
 import { isAddress } from '../../protocol/core/networks.ts';
+import { alwaysActs } from '../../protocol/sites/actions.ts';
+import { effectiveRulesOf } from '../../protocol/sites/effective-rules.ts';
+import { folderOf } from '../../protocol/sites/file-hosts.ts';
 import { certificateKeys } from './acme-toml.ts';
 import { checkRoutes, withAuthorities } from './origin-toml.ts';
 import { withPages } from './page-toml.ts';
@@ -207,6 +210,9 @@ function readAsLive(written: Table, position: number, directory: string): Writte
     ...(preset && { preset }),
   };
   checkRoutes(site, where);
+  // Drop the preset's file hosts if the rules allow only the index, or no client could follow its links.
+  if (table.fileHosts && !stated.fileHosts && refusesFiles(site))
+    return readAsLive({ ...written, fileHosts: [] }, position, directory);
   const isOwn = (url: URL | null) => !url || site.hosts.includes('*') || site.hosts.includes(url.hostname);
   const foreign = watch.find((entry) => !isOwn(URL.parse(entry)));
   if (foreign)
@@ -232,6 +238,18 @@ function withFileHosts(table: Table, forOrigin: ReadPreset['forOrigin'] = {}): T
   const [host = '*'] = table.hosts as string[];
   const isKnown = table.preset === 'cargo' && table.certificate !== undefined && host !== '*';
   return { ...(isKnown && { publicUrl: `https://${host}` }), ...rest, fileHosts };
+}
+
+/** Whether rules that are not in shadow mode respond to every request for the folders of the file hosts. */
+function refusesFiles({ hosts, rules = [] }: Pick<Site, 'hosts' | 'rules'>): boolean {
+  const live = { rules: rules.filter((own: Rule & { trial?: boolean }) => !own.trial) };
+  return hosts.every((host) => {
+    const { fileHosts = [] } = effectiveRulesOf(live, host, '/').settings;
+    const folders = fileHosts.map((server) => `${folderOf(server)}/`);
+    return folders.every((path) =>
+      alwaysActs({ ...effectiveRulesOf(live, host, path), bypassers: [] }, path),
+    );
+  });
 }
 
 /** TOML cannot add a table to `rules = [ … ]`, so `moreRules` continues that list. */

@@ -109,6 +109,18 @@ describe('The file hosts of a site', () => {
     },
   );
 
+  it.each([
+    [[{ path: ['!/simple/*'], respond: 403 }], false],
+    [[{ path: ['/simple/*'], respond: false }, { respond: 404 }], false],
+    [[{ path: ['!/simple/*', '!/_files/*'], respond: 403 }], true],
+    [[{ path: ['!/simple/*'], respond: 403, trial: true }], true],
+    [[{ path: ['/_files/*'], from: ['!10.0.0.0/8'], respond: 403 }], true],
+    [[{ bypass: true }], true],
+  ])('come from a preset only if clients can reach their folder: %j', (rules, isSet) => {
+    const { settings } = rulesAt({ preset: 'pypi', origin: 'https://pypi.org', rules });
+    expect(['fileHosts' in settings, settings.originHost]).toEqual([isSet, '$origin']);
+  });
+
   it('are reported as open unless `authorize` covers the whole site', () => {
     const warningOf = (keys: object) => siteWarnings([siteOf({ fileHosts: ['files.test'], ...keys })]).join();
     expect(warningOf({ authorize: 'origin' })).toContain('fileHosts has no effect');
