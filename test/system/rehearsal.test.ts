@@ -195,3 +195,10 @@ it('keeps the cache through changes and a restart while the origin fails', async
   await restore();
   expect([await statusOf('/list?page=7'), await statusOf('/page?fbclid=1')]).toEqual([200, 503]);
 });
+
+it('refuses to drop a `nextAfter404` that clients need', async () => {
+  const list = `[${urlOf('404')}, ${urlOf('a')}]`;
+  await apply(urlOf('a'), `${list}\nnextAfter404 = true`, '--now', '--force');
+  expect(await statusOf('/page')).toBe(200);
+  expect(await apply(urlOf('a'), list, '--dry-run')).toMatchObject(saying(3, 'www.test/: 200 → 404'));
+});

@@ -61,6 +61,7 @@ export function wayOf(request: OriginRequest): string {
     originTimeout,
     follow,
     authorize,
+    nextAfter404 = false,
     clientAddress = true,
   } = settings;
   const hosts = origins.map((origin) =>
@@ -75,6 +76,7 @@ export function wayOf(request: OriginRequest): string {
     originTimeout,
     follow,
     authorize,
+    nextAfter404,
     clientAddress,
   ]);
 }
