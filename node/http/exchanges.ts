@@ -106,6 +106,7 @@ export class Exchanges {
       this.#open.delete(serial);
       exchange?.response.off('close', exchange.permit.abandon);
       exchange?.permit.release();
+      if (request.limits) exchange?.response.off('close', request.limits.end);
       request.limits?.end();
       pendingLease?.end();
     }
@@ -144,6 +145,8 @@ export class Exchanges {
       startedAt,
     };
     response.on('close', exchange.permit.abandon);
+    // Free the client's place when it leaves, or its next request would get 429 until a silent origin times out.
+    if (request.limits) response.on('close', request.limits.end);
     return exchange;
   }
 }

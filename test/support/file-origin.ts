@@ -18,6 +18,8 @@ export class FileOrigin {
   delayMs = 0;
   /** Whether bodies are written as the connection takes them, so that `sent` ends where it closed. */
   isStreaming = false;
+  /** The offset at which such a body falls silent. */
+  stallsAt = Number.POSITIVE_INFINITY;
   /** A promise that it returns delays the response. */
   onRequest: () => unknown = () => undefined;
   /** May return the status and headers with which a request is refused. */
@@ -58,6 +60,7 @@ export class FileOrigin {
     this.sent.push(sent);
     if (!this.isStreaming) return void response.end(body.subarray(start, end));
     while (sent.end < end && !response.destroyed) {
+      if (sent.end >= this.stallsAt) return;
       const piece = body.subarray(sent.end, Math.min(end, sent.end + PIECE_BYTES));
       sent.end += piece.length;
       await new Promise((written) => response.write(piece, written));

@@ -83,6 +83,20 @@ describe('The limits of rules on HTTP threads', () => {
     await until('a free place', async () => (await begin('/left', from)).statusCode === 200);
   });
 
+  it('free the place of a client that leaves while the origin is silent', async () => {
+    const localAddress = newClient();
+    origin.put('/stalled', Buffer.alloc(500_000));
+    origin.stallsAt = 1;
+    onTestFinished(() => {
+      origin.stallsAt = Number.POSITIVE_INFINITY;
+    });
+    const options = { headers: { 'user-agent': 'metered' }, localAddress, agent: false };
+    const [response] = await once(httpGet(`${pop.ready.http}/stalled`, options), 'response');
+    for await (const _ of response) if (response.socket.bytesRead > 64 * 1024) break;
+    const isFree = async () => (await get('/nowhere', 'metered', localAddress)).status === 404;
+    await until('a free place', isFree, 20_000);
+  });
+
   it.each([
     ['in slices', {}, undefined],
     ['from a range on', {}, `bytes=${MIB + 7}-${64 * MIB + 7}`],

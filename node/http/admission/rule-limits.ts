@@ -142,11 +142,11 @@ export class LimitTicket {
   }
 
   /** Ends the response. */
-  end(): void {
+  readonly end = (): void => {
     this.#leave?.();
     this.#leave = undefined;
     this.isTaken = false;
-  }
+  };
 
   /** Undoes `take`, because another thread will serve the request. */
   release(): void {
