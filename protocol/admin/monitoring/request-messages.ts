@@ -12,7 +12,7 @@ export const TOP_SPAN_MAX_MS = 3_600_000;
 /** Maximum lengths of a name, a cause and a user agent, characters. */
 export const LABEL_MAX = 64;
 export const CAUSE_MAX = 160;
-export const AGENT_MAX = 160;
+export const AGENT_MAX = 256;
 const ROW_BYTES_MAX = 2_048;
 
 export const RANKINGS = ['requests', 'bytes', 'misses', 'errors', 'time'] as const;

@@ -105,6 +105,15 @@ describe('The rankings', () => {
     expect(rows.map(({ url, requests }) => `${url} ${requests}`)).toEqual(expected);
   });
 
+  it('find a crawler whose name follows that of a browser', () => {
+    const agent =
+      'Mozilla/5.0 (Linux; Android 6.0.1; Nexus 5X Build/MMB29P) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/131.0.6778.204 Mobile Safari/537.36 (compatible; Googlebot/2.1; +http://www.google.com/bot.html)';
+    const seen = new SeenRequests();
+    new RequestTap(seen, clock).add({ ...request('h/'), head: { rawHeaders: ['user-agent', agent] } }, 0);
+    const query = { by: 'bytes', site: null, match: 'Googlebot', spanMs: 60_000 } as const;
+    expect(seen.senders.agents.read(query, () => true, 0).rows).toMatchObject([{ url: agent }]);
+  });
+
   it('count each failure of one URL among a flood of hits and 404s, and keep the URL of a small site', () => {
     const { tap, top } = tapped();
     tap.add(request('small/', 200, { kind: 'hit' }, 'small'), 0);
