@@ -2,6 +2,7 @@ import { hash, randomBytes } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { type OutgoingProxy, requestTo } from '../../platform/outgoing-proxy.ts';
+import { VERSION } from '../../platform/version.ts';
 
 // A WebSocket client that only receives (RFC 6455). Node's own cannot use a proxy in all supported versions, and buffers a
 // message of any size.
@@ -35,6 +36,7 @@ export function subscribe(
     upgrade: 'websocket',
     'sec-websocket-key': key,
     'sec-websocket-version': '13',
+    'user-agent': `Presage/${VERSION}`,
   };
   const request = requestTo(new URL(url.replace(/^ws/i, 'http')), { headers, signal, agent: false }, proxy);
   let connection: Duplex | undefined;

@@ -27,3 +27,18 @@ it('joins fragments, answers a ping between them, skips a large message, and end
   const frame = await pong.promise;
   expect([frame[0], frame[1], frame[2]! ^ frame[6]!]).toEqual([0x8a, 0x81, 7]);
 });
+
+it('names itself, because firewalls refuse requests without a user agent', async () => {
+  const agent = Promise.withResolvers<string | undefined>();
+  const server = await webSocketServer(({ request }) => agent.resolve(request.headers['user-agent']));
+  const closing = new AbortController();
+  onTestFinished(server.close);
+  const ignore = () => undefined;
+  subscribe(
+    server.url,
+    { bytesMax: 1, opened: ignore, received: ignore, ended: ignore },
+    closing.signal,
+    undefined,
+  );
+  expect(await agent.promise.finally(() => closing.abort())).toMatch(/^Presage\//);
+});
