@@ -64,7 +64,7 @@ const HEAD_RANGE = { start: 0, end: HEAD_BYTES };
 const CONCLUSIVE = new Set([200, 206, 404, 410, 412, 416]);
 /** Fields that only the head keeps. */
 const OF_HEAD =
-  /^(?:content-.*|(?:repr-)?digest|accept-ranges|last-modified|vary|no-vary-search|set-cookie|link)$/;
+  /^(?:content-.*|(?:repr-)?digest|accept-ranges|last-modified|vary|no-vary-search|set-cookie|link|presage-after-404)$/;
 
 /** Sends the request of a fill to the origin, with additional fields. */
 type SendRange = (fields: Fields) => Promise<Fetched>;

@@ -5,6 +5,8 @@ import type { OriginClient, OriginRequest } from '../../../../node/http/origins/
 import { firstOf } from '../../../../node/http/semantics/fields.ts';
 import { systemClock } from '../../../../node/platform/clock.ts';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
+import { sliceOf } from '../../../../protocol/core/slices.ts';
+import { verdictOn } from '../../../../protocol/replication/provenance/comparison.ts';
 import { effectiveRulesOf } from '../../../../protocol/sites/effective-rules.ts';
 import { siteWarnings } from '../../../../protocol/sites/warnings.ts';
 import { http } from '../../../e2e/daemon.ts';
@@ -123,6 +125,24 @@ describe('nextAfter404', () => {
     const cold = await behindEdge(keys);
     expect([await cold(employee), await cold(employee)]).toEqual(['own', 'own']);
     if ('authorize' in keys) expect(await cold()).toBe('mir');
+  });
+
+  it('stores a slice alike from the first response and from a range, so that audits agree', async () => {
+    mirror.put('/a', Buffer.alloc(9 * MIB, 'mirror'));
+    const { rules = [] } = siteOf({ origin: urls, nextAfter404: true });
+    const options = { maxObjectBytes: 2 * MIB };
+    const edge = await startEdge({ origin: urls[0] ?? '', site: { rules }, options });
+    onTestFinished(() => edge.close());
+    const read = async () => {
+      await http({ url: `${edge.url}/a` });
+      const find = () =>
+        [...edge.index.replicas.values()].flat().find(({ key }) => sliceOf(key)?.index === 5);
+      await expect.poll(find).toBeDefined();
+      return find()!;
+    };
+    const cut = await read();
+    await edge.index.drop(cut.key16, cut.variant);
+    expect(verdictOn(cut, await read())).toBe('same');
   });
 
   it('stores nothing after a 404 for one token, or with no-store', async () => {
