@@ -81,6 +81,14 @@ export class Transfer {
     this.#waiting.sort((a, b) => a - b);
   }
 
+  /** Requests the chunks for which clients wait first, and then those that follow them. A range may begin anywhere. */
+  prefer(awaited: readonly number[]): void {
+    if (awaited.every((chunk) => this.#inFlight.has(chunk))) return;
+    const distance = (chunk: number) =>
+      Math.min(...awaited.map((from) => (chunk >= from ? chunk - from : Number.MAX_SAFE_INTEGER)));
+    this.#waiting.sort((a, b) => distance(a) - distance(b) || a - b);
+  }
+
   /** The next call to make, if the windows allow one now. */
   next(): ChunkCall | undefined {
     if (this.#inFlight.size >= WINDOW_TOTAL) return undefined;

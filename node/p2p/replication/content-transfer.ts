@@ -133,6 +133,7 @@ export class ContentTransfer {
     if (this.#options.signal.aborted) throw new PresageError('CANCELLED');
     if (this.#diskFailure) throw this.#diskFailure;
     if (transfer.exhausted) throw new PresageError('CONTENT_MISSING', 'no holder sent the missing chunks');
+    transfer.prefer(assembler.awaited?.() ?? []);
     for (let call = transfer.next(); call; call = transfer.next()) {
       const work = this.#fetch(transfer, assembler, call);
       active.add(work);

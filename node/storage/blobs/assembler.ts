@@ -51,6 +51,7 @@ export class ChunkAssembler implements BlobAssembler {
   readonly #followed: OpenFile;
   readonly #cipher: ChunkCipher | undefined;
   readonly #missing: Set<number>;
+  readonly #awaited = new Set<number>();
   readonly #reserved: number;
   #waiting: (() => void)[] = [];
   #finishing: Promise<void> | undefined;
@@ -123,6 +124,10 @@ export class ChunkAssembler implements BlobAssembler {
     return [...this.#missing].sort((a, b) => a - b);
   }
 
+  awaited(): readonly number[] {
+    return [...this.#awaited];
+  }
+
   request(index: number): ChunkRequest {
     const { hash: content, size, chunks } = this.#manifest;
     const hash = chunks[index];
@@ -139,6 +144,7 @@ export class ChunkAssembler implements BlobAssembler {
   }
 
   written(index: number): void {
+    this.#awaited.delete(index);
     if (this.#missing.delete(index)) this.#wake();
   }
 
@@ -149,6 +155,7 @@ export class ChunkAssembler implements BlobAssembler {
    */
   async chunk(index: number, allowsExtent: boolean): Promise<Buffer | Extent | undefined> {
     if (index === this.#manifest.chunks.length) return Buffer.alloc(0);
+    if (this.#missing.has(index)) this.#awaited.add(index);
     while (this.#missing.has(index) && !this.#closed)
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {

@@ -72,6 +72,7 @@ export class BlobPartials {
     let over = false;
     return {
       missing: () => assembler.missing(),
+      awaited: () => assembler.awaited(),
       request: (index) => assembler.request(index),
       written: (index) => assembler.written(index),
       finish: () => assembler.finish(),

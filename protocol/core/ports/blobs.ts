@@ -123,6 +123,8 @@ export interface ChunkRequest {
 export interface BlobAssembler {
   /** Chunks that are still missing. */
   missing(): readonly number[];
+  /** Missing chunks for which readers wait. */
+  awaited?(): readonly number[];
   request(index: number): ChunkRequest;
   /** Reports that a chunk has been verified and written. */
   written(index: number): void;
