@@ -418,6 +418,8 @@ export class Fills {
   #conclude(fill: Fill, request: FillRequest, obtained: Obtained): FillOutcome {
     if (obtained.kind === 'stored') {
       const { lifetimeMs, status } = this.#context.stored(obtained.replica);
+      // Keep the fill open to others. A pull goes on without its client, and the next one would start a second beside it.
+      if (obtained.how === 'peer') fill.waiters.retain();
       if (sliceOf(request.resolved.key)) return obtained;
       if (lifetimeMs === 0) this.#notReusable(request, status);
       // Do not turn collapsing on for a peer's replica, which may be older than the last uncacheable response.

@@ -24,52 +24,59 @@ async function storeArrived(index: MemoryIndex, ticket: FetchTicket, response: F
   return stored && arrived(stored);
 }
 
+/** Each of `pulls` writes a chunk of the blob that a peer has offered. */
+async function beginWithArrivingBlob() {
+  const bytes = randomBytes(3 * CHUNK_BYTES);
+  const manifest = manifestOf(bytes);
+  const stored = Promise.withResolvers<Replica | undefined>();
+  const pulls: ((index: number) => Promise<void>)[] = [];
+  await begin(() => undefined, {
+    fill: ({ blobs }) => ({
+      fill: async ({ key, key16, site }) => {
+        const assembler = await blobs.resume(manifest);
+        pulls.push(async (index) => {
+          const chunk = assembler.request(index);
+          await writeChunk(under.directory, new Uint8Array(), chunk, chunkOf(bytes, index));
+          assembler.written(index);
+          if (assembler.missing().length === 0) await assembler.finish();
+        });
+        const headers = [['cache-control', 'max-age=60']] as const;
+        const replica: Replica = {
+          key,
+          key16,
+          site: site.id,
+          variant: '',
+          status: 200,
+          headers,
+          tags: [],
+          source: 'client',
+          content: manifest.hash,
+          size: bytes.length,
+          group: 0,
+          rules: SHARING_RULES,
+          fence: new Map(),
+          requestedAt: Date.now(),
+          receivedAt: Date.now(),
+          version: { time: 1, counter: 0, pop: 'peer' as PopId },
+        };
+        return { replica, stored: stored.promise };
+      },
+    }),
+  });
+  return { bytes, stored, pulls };
+}
+
 describe('Peer fill', () => {
   it('streams a blob to the client while it arrives from a peer', async () => {
-    const bytes = randomBytes(3 * CHUNK_BYTES);
-    const manifest = manifestOf(bytes);
-    const stored = Promise.withResolvers<Replica | undefined>();
-    let write: ((index: number) => Promise<void>) | undefined;
-    await begin(() => undefined, {
-      fill: ({ blobs }) => ({
-        fill: async ({ key, key16, site }) => {
-          const assembler = await blobs.resume(manifest);
-          write = async (index) => {
-            const chunk = assembler.request(index);
-            await writeChunk(under.directory, new Uint8Array(), chunk, chunkOf(bytes, index));
-            assembler.written(index);
-            if (assembler.missing().length === 0) await assembler.finish();
-          };
-          const headers = [['cache-control', 'max-age=60']] as const;
-          const replica: Replica = {
-            key,
-            key16,
-            site: site.id,
-            variant: '',
-            status: 200,
-            headers,
-            tags: [],
-            source: 'client',
-            content: manifest.hash,
-            size: bytes.length,
-            group: 0,
-            rules: SHARING_RULES,
-            fence: new Map(),
-            requestedAt: Date.now(),
-            receivedAt: Date.now(),
-            version: { time: 1, counter: 0, pop: 'peer' as PopId },
-          };
-          return { replica, stored: stored.promise };
-        },
-      }),
-    });
+    const { bytes, stored, pulls } = await beginWithArrivingBlob();
     const read: Buffer[] = [];
     const length = () => Buffer.concat(read).length;
     const reading = (async () => {
       const { body } = await request(`${under.url}/large`);
       for await (const piece of body) read.push(piece);
     })();
-    await expect.poll(() => write).toBeDefined();
+    await expect.poll(() => pulls).toHaveLength(1);
+    const [write] = pulls;
     await write?.(0);
     await expect.poll(length).toBe(CHUNK_BYTES);
     await write?.(1);
@@ -79,6 +86,20 @@ describe('Peer fill', () => {
     expect(Buffer.concat(read).equals(bytes)).toBe(true);
     stored.resolve(undefined);
     expect(origin.seen).toEqual([]);
+  });
+
+  it('lets a later range join a pull whose first client has left', async () => {
+    const { bytes, stored, pulls } = await beginWithArrivingBlob();
+    const leaving = request(`${under.url}/large`);
+    await expect.poll(() => pulls).toHaveLength(1);
+    await pulls[0]?.(0);
+    (await leaving).body.on('error', () => undefined).destroy();
+    await expect.poll(() => under.observations).toHaveLength(1);
+    const { body } = await request(`${under.url}/large`, { headers: { range: 'bytes=5-9' } });
+    expect(Buffer.from(await body.arrayBuffer())).toEqual(bytes.subarray(5, 10));
+    expect(pulls).toHaveLength(1);
+    for (const index of [1, 2]) await pulls[0]?.(index);
+    stored.resolve(undefined);
   });
 
   it('tries peers before the origin', async () => {
