@@ -1,7 +1,7 @@
 import { MessageChannel, type MessagePort } from 'node:worker_threads';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
-import { Extent } from '../../../protocol/core/ports/extents.ts';
+import { Extent, type Piece } from '../../../protocol/core/ports/extents.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { BodyLinks, LinkReceiver, LinkSender } from '../../../protocol/core/ports/transfers.ts';
 import { PARENT_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
@@ -72,17 +72,23 @@ export class ThreadBodyLinks implements BodyLinks {
       });
     const sendCopy = async (kind: Outgoing, bytes: readonly Uint8Array[]) => {
       const { buffer, length } = pooledCopy(bytes);
-      return isSent(await send(kind, { buffer, length }));
+      return sentBytes(await send(kind, { buffer, length }));
+    };
+    /** Returns the number of bytes that were sent, which on a slow link are only the first ones. */
+    const sendStart = async (kind: Outgoing, piece: Piece): Promise<number> => {
+      if (!(piece instanceof Extent)) return sendCopy(kind, [piece]);
+      const { file, position, length } = piece;
+      const sent = sentBytes(await send(kind, { ...file.lend(), position, length }));
+      if (sent > 0) return sent;
+      for await (const bytes of piece.bytes()) await sendAll(kind, bytes);
+      return length;
+    };
+    const sendAll = async (kind: Outgoing, piece: Piece): Promise<void> => {
+      for (let at = 0; at < piece.length; ) at += await sendStart(kind, piece.subarray(at, piece.length));
     };
     return {
       part: (bytes) => sendCopy('part', bytes).then(ignore, ignore),
-      piece: async (piece, mayCompress) => {
-        const kind = mayCompress ? 'compressible' : 'piece';
-        if (!(piece instanceof Extent)) return void (await sendCopy(kind, [piece]));
-        const { file, position, length } = piece;
-        if (isSent(await send(kind, { ...file.lend(), position, length }))) return;
-        for await (const bytes of piece.bytes()) await sendCopy(kind, [bytes]);
-      },
+      piece: (piece, mayCompress) => sendAll(mayCompress ? 'compressible' : 'piece', piece),
     };
   }
 
@@ -119,9 +125,9 @@ export class ThreadBodyLinks implements BodyLinks {
 }
 
 /** Throws if the link has closed. */
-function isSent(result: SendResult): boolean {
+function sentBytes(result: SendResult): number {
   if (result === 'closed') throw new PresageError('TRANSFER_UNREACHABLE', 'the body link has closed');
-  return result === 'sent';
+  return result;
 }
 
 const ignore = (): void => undefined;

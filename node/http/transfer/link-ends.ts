@@ -16,14 +16,16 @@ import type { ServedTransfer } from './served-connection.ts';
 
 /** Frames that the main thread has not taken yet, at which a link stops reading. */
 const UNTAKEN_MAX = 16;
+/** Wait for a link after which a piece gets only a short frame, real ms. */
+const SLOW_TURN_MS = 1_000;
 /** TLS delivers one record at a time, and each is copied at once. */
 const INBOX = Buffer.allocUnsafeSlow(16 * 1024);
 
 /** What a parent sends: bytes in a buffer that the transfer thread gets, or an extent of a file that the sender holds. */
 export type Payload = { readonly buffer: ArrayBuffer; readonly length: number } | LentExtent;
 export type Outgoing = 'piece' | 'compressible' | 'part';
-/** `uncached` is for an extent that has left the page cache. Nothing of it was sent. */
-export type SendResult = 'sent' | 'uncached' | 'closed';
+/** The number of bytes that were sent from the start of a payload. It is 0 for an extent that has left the page cache. */
+export type SendResult = number | 'closed';
 
 export type ToEnds =
   | readonly [type: 'open', link: number, parent: PopId]
@@ -98,7 +100,13 @@ export class LinkEnds {
   #send([, , child, link, response, kind, payload]: Extract<ToEnds, { 0: 'send' }>): Promise<SendResult> {
     const end = this.#children.get(child);
     if (end?.link !== link) return Promise.resolve('closed');
-    const sending = end.last.then(() => writeFrame(end.connection, response, kind, payload));
+    const queuedAt = performance.now();
+    const sending = end.last.then(() => {
+      // Take short turns on a slow link, or each client would get nothing while all others get a chunk, and time out.
+      const isSlow = kind !== 'part' && performance.now() - queuedAt > SLOW_TURN_MS;
+      const length = isSlow ? Math.min(payload.length, PIECE_BYTES) : payload.length;
+      return writeFrame(end.connection, response, kind, { ...payload, length });
+    });
     end.last = sending;
     return sending;
   }
@@ -183,7 +191,7 @@ async function writeFrame(
   payload: Payload,
 ): Promise<SendResult> {
   const plain = 'buffer' in payload ? adopt(payload.buffer, payload.length) : readCached(payload);
-  if (!plain) return 'uncached';
+  if (!plain) return 0;
   // Compress in short frames: the child sees no byte of one before its end, and would take a slow link for dead.
   const isPacked = kind === 'compressible' && !isDense(plain);
   try {
@@ -199,7 +207,7 @@ async function writeFrame(
   } catch {
     socket.destroy();
   }
-  return socket.destroyed ? 'closed' : 'sent';
+  return socket.destroyed ? 'closed' : payload.length;
 }
 
 const UNCACHED = () => Promise.reject(new PresageError('INTERNAL', 'only the main thread reads the disk'));
