@@ -55,6 +55,8 @@ const IGNORED_MAX = 256;
 const HELD = { bytes: 1024 * 1024, stepBytes: PIECE_BYTES };
 /** Interval at which they look for room that other connections have left, real ms. */
 const RETRY_MS = 250;
+/** Time after which a response without a head loses its reservation, real ms. A long poll must not hold up other requests. */
+const RESERVATION_MS = { least: 1_000, most: 16_000 };
 /** Number of checks for stalled responses within the idle timeout. */
 const STALL_CHECKS = 4;
 
@@ -103,6 +105,8 @@ export class Http2Streams {
   readonly #deferred = new Map<Stream, FastRequest>();
   #deferredCheck: NodeJS.Immediate | undefined;
   #cancelRetry: (() => void) | undefined;
+  #cancelExpiry: (() => void) | undefined;
+  #reservationMs = RESERVATION_MS.least;
   /** Priorities that have arrived before their requests. */
   #earlyPriorities: BoundedMap<number, Priority> | undefined;
   /** Whether a proxy sends the requests of many people. One of them could then delay the others by claiming urgency. */
@@ -250,8 +254,6 @@ export class Http2Streams {
       this.#stalls += 1;
       for (const stream of this.#open.values()) {
         stream.stalls = stream.queue.length > 0 ? stream.stalls + 1 : 0;
-        // End the reservation of a long poll, which would otherwise block the later requests for as long as it lasts.
-        if (stream.writer?.headersSent === false) this.#hold(stream, 0);
         // Promote a long-waiting response, or on a very slow link its client or origin would give up before its turn.
         stream.isOverdue ||= stream.stalls > 1 || this.#deferred.has(stream);
         const awaitsTurn = stream.sendWindow > 0 && this.#stalls <= STALL_CHECKS;
@@ -269,6 +271,7 @@ export class Http2Streams {
     for (const stream of this.#open.values()) this.#release(stream);
     this.#cancelCheck?.();
     this.#cancelRetry?.();
+    this.#cancelExpiry?.();
   }
 
   /** Returns a stream unless it is closed. Throws a `ConnectionError` if it is idle. */
@@ -340,15 +343,16 @@ export class Http2Streams {
     }
   }
 
-  /** Whether the response to a further request would have somewhere to go. */
-  #hasRoomFor({ priority, isOverdue, isWrite }: Stream): boolean {
+  /** Whether the response to a further request would have somewhere to go. What long responses hold does not count. */
+  #hasRoomFor({ priority, isOverdue, isWrite }: Stream, longBytes = 0): boolean {
     const { buffers } = this.#deps;
+    const heldBytes = this.#heldBytes - longBytes;
     // Hold nothing back while buffers are free, because a client may read no body until it has all heads.
-    if (this.#heldBytes === 0 || buffers.freeBytes > 0 || this.#isFront) return true;
+    if (heldBytes === 0 || buffers.freeBytes > 0 || this.#isFront) return true;
     if (buffers.isHoggedBy(this.#network)) return isWrite && this.#writes === 0;
     const urgency = this.#host.sender.followsPriorities ? (isOverdue ? 0 : priority.urgency) : LEAST_URGENT;
     const steps = LEAST_URGENT - (isWrite ? 0 : urgency);
-    return this.#heldBytes < (HELD.bytes + steps * HELD.stepBytes) / (buffers.isMemoryShort ? 2 : 1);
+    return heldBytes < (HELD.bytes + steps * HELD.stepBytes) / (buffers.isMemoryShort ? 2 : 1);
   }
 
   #hold(stream: Stream, bytes: number): void {
@@ -375,8 +379,10 @@ export class Http2Streams {
   #serveDeferred(): void {
     this.#deferredCheck = undefined;
     try {
+      let longBytes = 0;
+      for (const stream of this.#open.values()) if (isLong(stream)) longBytes += stream.heldBytes;
       for (const [stream, request] of this.#deferred) {
-        if (!this.#hasRoomFor(stream)) continue;
+        if (!this.#hasRoomFor(stream, longBytes)) continue;
         this.#deferred.delete(stream);
         this.#begin(stream, request);
       }
@@ -406,6 +412,7 @@ export class Http2Streams {
     stream.writer = response;
     // Reserve room for the response. Otherwise, all 128 requests would begin before the first has any bytes.
     this.#hold(stream, REQUEST_BYTES);
+    this.#cancelExpiry ??= clock.after(this.#reservationMs, () => this.#endReservations());
     if (stream.isWrite) this.#writes += 1;
     const start = () => {
       if (response.destroyed || socket.destroyed) return;
@@ -415,6 +422,14 @@ export class Http2Streams {
     const delayMs = this.#network === undefined ? 0 : resets.delayMs(this.#network);
     if (delayMs > 0) clock.after(delayMs, start);
     else setImmediate(start);
+  }
+
+  #endReservations(): void {
+    const { least, most } = RESERVATION_MS;
+    this.#cancelExpiry = undefined;
+    // Back off while requests wait, or a client that reads nothing could begin all of them before the first head.
+    this.#reservationMs = this.#deferred.size > 0 ? Math.min(most, 2 * this.#reservationMs) : least;
+    for (const stream of this.#open.values()) if (stream.writer?.headersSent === false) this.#hold(stream, 0);
   }
 
   #grant(id: number, bytes: number): void {
@@ -461,6 +476,9 @@ export class Http2Streams {
     stream.writer?.closed();
   }
 }
+
+/** Whether the client has read much of a response. It may last or pause for hours, so other requests must not wait for it. */
+const isLong = ({ sentBytes }: Stream): boolean => sentBytes >= HELD.bytes;
 
 const messageOf = (
   { method, url, rawHeaders }: FastRequest,

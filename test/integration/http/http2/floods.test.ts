@@ -209,8 +209,27 @@ describe('HTTP/2 floods', () => {
         get(101, '/miss/1'),
       )
       .roundTrip();
-    await site.clock.advance(IDLE_MS / 4);
+    await site.clock.advance(1_000);
     expect(await client.outcome(101)).toBe('200');
+  });
+
+  it('begins the requests behind slow ones less and less often', async () => {
+    const { client, site } = await connectTo(new Site(2 ** 20));
+    await client.send(many((id) => get(id, '/never'), 100)).roundTrip();
+    for (let second = 0; second < 6; second += 1) {
+      await site.clock.advance(1_000);
+      await client.roundTrip();
+      await client.roundTrip();
+    }
+    expect(site.passed).toHaveLength(3 * 16);
+  });
+
+  it('serves the requests behind a long download, although its client has paused it', async () => {
+    const { client } = await connectTo(new Site(2 ** 20));
+    await client.send(initialWindow(2 ** 20), grant(0, 1e9), get(1, '/miss/3000000')).roundTrip();
+    const received = () => client.of(DATA, 1).reduce((sum, { payload }) => sum + payload.length, 0);
+    await expect.poll(received).toBe(2 ** 20);
+    expect(await client.send(get(3, '/hit')).outcome(3)).toBe('200');
   });
 
   it('holds back the misses of a network that resets many, also on its other connections', async () => {
