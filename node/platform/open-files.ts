@@ -7,18 +7,18 @@ const OTHER_FILES = 2_048;
 /** Their share of a low limit. It must cover the fetches of a few turns, which dial before the next check sees their files. */
 const RESERVED_SHARE = 1 / 4;
 
-/** The first descriptor of those that are kept for the store, the peers and short requests. */
-let firstReserved: number | undefined;
+/** Multiples of that reserve. Streams stop first, or they would leave no file for the connections of other clients. */
+const RESERVES = { usual: 1, stream: 1.5 };
+
+let limit: number | undefined;
 
 /**
- * Whether only the reserve of descriptors is left, which no long-lived connection may take. Counts that as a rejection. The
- * system gives out the lowest free number, so one file shows it.
+ * Whether only the descriptors are left that are kept for the store, the peers and short requests. Counts that as a
+ * rejection. The system gives out the lowest free number, so one file shows it.
  */
-export function lacksFiles(metrics: Metrics): boolean {
-  if (firstReserved === undefined) {
-    const limit = openFilesLimit() ?? Number.POSITIVE_INFINITY;
-    firstReserved = limit - Math.min(OTHER_FILES, RESERVED_SHARE * limit);
-  }
+export function lacksFiles(metrics: Metrics, use: keyof typeof RESERVES = 'usual'): boolean {
+  limit ??= openFilesLimit() ?? Number.POSITIVE_INFINITY;
+  const firstReserved = limit - RESERVES[use] * Math.min(OTHER_FILES, RESERVED_SHARE * limit);
   let isLacking: boolean;
   try {
     const lowest = openSync('/dev/null', 'r');

@@ -88,6 +88,21 @@ describe.runIf(hasLoopbackNetwork()).each([
     expect(await peakMiBOf(pop.process.pid)).toBeLessThanOrEqual(memoryMiB);
   });
 
+  it('keeps files for pages when many networks want more streams than fit', async () => {
+    const pop = await start(flags, ['prlimit', '--nofile=1024']);
+    const port = Number(new URL(pop.ready.http ?? '').port);
+    for (let number = 0, isFull = false; !isFull; number += 1) {
+      const localAddress = `127.${1 + (number >> 8)}.${number & 255}.1`;
+      const socket = connect({ host: '127.0.0.1', port, localAddress });
+      onTestFinished(() => void socket.destroy());
+      socket.write(`GET /events/${number} HTTP/1.1\r\nHost: a\r\n\r\n`);
+      const [head] = await Promise.race([once(socket, 'data'), once(socket, 'close')]);
+      isFull = !String(head).startsWith('HTTP/1.1 200');
+      if (isFull) expect(String(head)).toContain('HTTP/1.1 503');
+    }
+    await Promise.all(Array.from({ length: 20 }, (_, number) => visit(pop, `page${number}`)));
+  });
+
   it('keeps files for others when one network wants more streams than fit', async () => {
     const pop = await start(flags, ['prlimit', '--nofile=1024']);
     await attack(pop, 700, (number) => `GET /events/${number} HTTP/1.1\r\nHost: a\r\n\r\n`);

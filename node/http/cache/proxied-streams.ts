@@ -39,7 +39,7 @@ export class ProxiedStreams {
     const open = this.#kinds[kind];
     signal?.throwIfAborted();
     // Exempt uploads: writes are refused last, and they queue for the origin, so they cannot use up the open files.
-    if (kind !== 'uploads' && lacksFiles(this.#metrics))
+    if (kind !== 'uploads' && lacksFiles(this.#metrics, 'stream'))
       throw new PresageError('HTTP_OVERLOADED', 'the limit of open files is reached');
     const stream: ProxiedStream = {
       count: (direction, bytes) => this.#metrics.count('http_stream_bytes_total', { kind, direction }, bytes),

@@ -70,7 +70,7 @@ export const LIMITS = {
   'process.files': limit(
     'count',
     '`LimitNOFILE` or `ulimit -n`',
-    'Open files and sockets. The last quarter, at most 2,048, is a reserve: 100 fetches begin each second, new connections are treated as at `http.connections`, and new tunnels, event streams and gRPC calls get 503. The use is not shown.',
+    'Open files and sockets. The last quarter, at most 2,048, is a reserve: 100 fetches begin each second, and new connections are treated as at `http.connections`. New tunnels, event streams and gRPC calls get 503 once one and a half reserves are left. The use is not shown.',
   ),
   'http.fetches': limit(
     'ms',
