@@ -4,6 +4,8 @@ export interface OriginBody extends AsyncIterable<Buffer> {
   readonly whole?: Buffer;
   readonly destroyed: boolean;
   readonly readableEnded: boolean;
+  /** Reports that the body goes at the pace of one client, and not into the store. It then takes less memory. */
+  shortenPieces?(): void;
   /** Discards the bytes, and keeps the connection. */
   resume(): void;
   destroy(): void;

@@ -83,6 +83,7 @@ export function passedReply(
     });
   }
   const { signal } = permit;
+  body.shortenPieces?.();
   if (signal.aborted) body.destroy();
   else signal.addEventListener('abort', () => body.destroy());
   const events = hasEvents(headers) && !signal.aborted ? context.streams.open('events', signal) : undefined;

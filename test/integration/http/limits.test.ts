@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { type OutgoingHttpHeaders, request, type ServerResponse } from 'node:http';
 import { connect as connectH2 } from 'node:http2';
@@ -7,6 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { StreamingBody } from '../../../node/http/fills/streaming-body.ts';
 import { Waiters } from '../../../node/http/fills/waiters.ts';
+import { PulledBody } from '../../../node/http/origins/http1/pulled-body.ts';
 import { MemoryMonitor } from '../../../node/platform/memory.ts';
 import { key16Of, type RegionId, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
@@ -275,6 +277,20 @@ describe.runIf(hasLoopbackNetwork())('Memory', () => {
     expect(origin.seen.map(({ url }) => url)).not.toContain('/b');
     first?.resetAndDestroy();
     expect((await waiting).status).toBe(200);
+  });
+
+  it('reads a private download in short pieces, which its slow client keeps in memory', async () => {
+    await begin();
+    const pushed = vi.spyOn(PulledBody.prototype, 'push');
+    onTestFinished(() => pushed.mockRestore());
+    const download = get('/slow');
+    await eventually(() => open.size).toBe(1);
+    const body = randomBytes(4 * MIB).toString('hex');
+    for (const response of open)
+      response.writeHead(200, { 'cache-control': 'private', 'content-length': body.length }).end(body);
+    expect((await download).body === body).toBe(true);
+    const later = pushed.mock.calls.slice(4).map(([piece]) => piece?.length ?? 0);
+    expect(Math.max(...later)).toBeLessThanOrEqual(64 * 1024);
   });
 
   it('pauses a large download while memory is exhausted', async () => {

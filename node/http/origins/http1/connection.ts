@@ -86,8 +86,7 @@ export class OriginConnection implements ResponseSink {
   send(call: PendingCall, { head, length, persists }: Serialized): void {
     const { method, body, upgrade, headersTimeout, isForStore = false } = call.request;
     const socket = this.#socket;
-    if (isForStore !== this.#readsLong) useLongReads(socket, isForStore);
-    this.#readsLong = isForStore;
+    this.readLong(isForStore);
     this.#call = call;
     this.#parser = new ResponseParser(method === 'HEAD', this, upgrade);
     this.#requests += 1;
@@ -145,6 +144,11 @@ export class OriginConnection implements ResponseSink {
     if (this.#stopUpload) call?.request.body?.destroy();
     this.#persists &&= !this.#stopUpload;
     call?.end(trailers);
+  }
+
+  readLong(isLong: boolean): void {
+    if (isLong !== this.#readsLong) useLongReads(this.#socket, isLong);
+    this.#readsLong = isLong;
   }
 
   pause(): void {

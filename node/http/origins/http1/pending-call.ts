@@ -37,7 +37,9 @@ export interface CallResult {
 export class PendingCall {
   readonly request: PooledCall;
   /** Set while a connection serves the call. */
-  connection: { pause(): void; resume(): void; destroy(error: unknown): void } | undefined;
+  connection:
+    | { pause(): void; resume(): void; readLong(isLong: boolean): void; destroy(error: unknown): void }
+    | undefined;
   /** Set together with a head that switches protocols. */
   tunnel: Tunnel | undefined;
   readonly #result: CallResult;
@@ -146,10 +148,17 @@ export class PendingCall {
       },
     }).on('error', ignore);
     this.#stream = stream;
+    if (this.request.isForStore) stream.shortenPieces = () => this.#shortenPieces();
     if (isGathered)
       this.#gatherer = new Gatherer(length, { take: this.#push, isWaiting: () => this.#unreadBytes === 0 });
     this.#flush();
     return this.#failure ? stream.destroy(this.#failure) : stream;
+  }
+
+  #shortenPieces(): void {
+    this.connection?.readLong(false);
+    this.#gatherer?.end();
+    this.#gatherer = undefined;
   }
 
   /** Passes on the body in the current read. */

@@ -4,4 +4,6 @@ import { Readable } from 'node:stream';
 export class PulledBody extends Readable {
   /** Whether the reader has asked for a piece, and not got it. */
   isAwaited = false;
+  /** See `OriginBody`. */
+  shortenPieces?: () => void;
 }
