@@ -115,6 +115,19 @@ describe('Refresh before expiry', () => {
     expect(await get()).toBe('waited one');
   });
 
+  it('skips a replica that only clients with credentials have read', async () => {
+    const { state, clock, under, counted } = await start();
+    const key = `127.0.0.1:${under.port}/copied` as ResourceKey;
+    const name = { key, key16: key16Of(key, under.site.secret) };
+    await under.edge.replication.copy(under.site, name, { source: 'plan', pace: async () => undefined });
+    const { headers } = await http({ url: `${under.url}/copied`, headers: { authorization: 'Basic YTpi' } });
+    expect(headers['cache-status']).toContain('; hit');
+    state.fills = 0;
+    await clock.advance(DUE_MS);
+    await counted('unchanged');
+    expect(state.fills).toBe(1);
+  });
+
   it('skips a replica that is stored with its cookie', async () => {
     const { state, clock, under, counted } = await start({}, {}, {}, { shareCookies: true });
     const key = `127.0.0.1:${under.port}/copied` as ResourceKey;
