@@ -9,6 +9,7 @@ import { machineBytes } from '../config/cgroups.ts';
 import { reserveOf } from '../config/memory.ts';
 import { trimAllocator } from './allocator.ts';
 import { collectGarbage } from './garbage.ts';
+import { freeIdle } from './piece-pool.ts';
 
 /** Interval between measurements: the time in which clients could take all spare memory, within bounds. */
 const SAMPLE = { leastMs: 100, mostMs: 1_000, bytesPerMs: 4 * 1024 * 1024 };
@@ -119,7 +120,8 @@ export class MemoryMonitor implements Memory {
     const delayMs = Math.min(SAMPLE.mostMs, Math.max(SAMPLE.leastMs, this.spareBytes / SAMPLE.bytesPerMs));
     this.#cancel = this.#clock.after(untilTick(this.#clock, delayMs), () => this.#sample());
     if (isMainThread) this.#trimIfDue(this.#clock.monotonic(), resident);
-    // Collect first, so that no client loses its connection to garbage.
+    // Free what nothing uses first, so that no client waits or loses its connection for that.
+    if (this.spareBytes <= 0) freeIdle();
     this.#collectIfDue(resident);
     if (this.spareBytes <= 0) this.#shed();
   }

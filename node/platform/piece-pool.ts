@@ -105,7 +105,11 @@ export function recycle({ buffer, length }: Uint8Array): void {
 function freeIfQuiet(): void {
   quiet = wasUsed ? quiet?.refresh() : undefined;
   wasUsed = false;
-  if (quiet) return;
+  if (!quiet) freeIdle();
+}
+
+/** Frees the idle buffers of this thread. */
+export function freeIdle(): void {
   // Detach the buffers, because a quiet thread may not collect its garbage for hours.
   for (const buffer of idle.splice(0).flat()) buffer.transfer(0);
   idleBytes = 0;

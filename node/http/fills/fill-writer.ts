@@ -145,13 +145,14 @@ export class FillWriter {
         if (stall) await stall;
         if (fill.pace) await fill.pace(chunk.length);
         const pause = fill.waiters.received(chunk.length);
-        if (pause) await pause;
         if (check && !check.add(chunk)) this.#distrust(fill, resolved, body);
         const disk = writer?.write(chunk);
         body.push(chunk, writer?.isFollowed);
         // Count the body in the backlog now: with a known length, clients finish before the last write returns.
         if (body.length === response.length) this.backlog.add(body.length, fill.done);
         if (disk) await waitFor(disk).catch(stopStoring);
+        // Pause only after the write. Downloads that wait for memory would otherwise keep it short with their pieces.
+        if (pause) await pause;
         if (!writer && !(await body.room()))
           throw new PresageError('CANCELLED', 'no client is reading the body');
         silence?.begin();

@@ -298,12 +298,27 @@ describe.runIf(hasLoopbackNetwork())('Memory', () => {
     const memory = new MemoryMonitor(MIB, world);
     memory.close();
     await begin({ deps: { memory } });
-    origin.handler = (_request, response) => void response.end(Buffer.alloc(100_000));
+    origin.handler = (_request, response) => void response.end(Buffer.alloc(2 * MIB));
     const download = get('/a');
     await eventually(() => world.metrics.counts.has('limit_rejected_total memory.total')).toBe(true);
     expect(under.observations).toEqual([]);
     await eventually(() => world.clock.advance(100).then(() => under.observations.length)).toBe(1);
-    expect((await download).body).toHaveLength(100_000);
+    expect((await download).body).toHaveLength(2 * MIB);
+  });
+
+  it('passes a piece on before its download pauses for memory', async () => {
+    const clock = new StepClock();
+    const memory = new MemoryMonitor(MIB, { clock, metrics: new CountingMetrics() });
+    memory.close();
+    await begin({
+      deps: { memory: Object.assign(new SetMemory(), { received: memory.received.bind(memory) }) },
+    });
+    // Only the last byte is beyond the size up to which nothing pauses.
+    const body = Buffer.alloc(64 * 1024 + 1);
+    origin.handler = (_request, response) =>
+      void response.writeHead(200, { ...FRESH, 'content-length': body.length }).end(body);
+    expect((await get('/a')).body).toHaveLength(body.length);
+    await clock.advance(1_000);
   });
 
   it('serves without storing while too many responses wait for the disk', async () => {

@@ -3,6 +3,7 @@ import type { Client } from '../../../node/http/admission/client.ts';
 import { Quotas } from '../../../node/http/admission/quotas.ts';
 import { Backlog } from '../../../node/http/fills/backlog.ts';
 import { type Memory, MemoryMonitor } from '../../../node/platform/memory.ts';
+import { pooled, recycle } from '../../../node/platform/piece-pool.ts';
 import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
 import { SetMemory } from '../../support/memory.ts';
 import { CountingMetrics, StepClock, settled } from '../../support/step-clock.ts';
@@ -89,5 +90,12 @@ describe('When memory runs short', () => {
     const memory = new MemoryMonitor(undefined, world);
     memory.close();
     expect(memory.received(memory.limit.max)).toBeInstanceOf(Promise);
+  });
+
+  it('idle buffers are freed while it is short', () => {
+    const piece = pooled(MIB);
+    recycle(piece);
+    new MemoryMonitor(MIB, world).close();
+    expect(piece.length).toBe(0);
   });
 });
