@@ -75,7 +75,8 @@ function configOf(
     region: placeAt(pop.region).region,
     dataDir: join(pop.directory, 'data'),
     http: { listen: `${LOOPBACK}:${ports.http}`, threads: 1, trusted: [LOOPBACK] },
-    dns: { listen: `${LOOPBACK}:${ports.dns}` },
+    // Probe no ports. Nothing listens on the addresses that DNS returns, so the dashboard would warn of every PoP.
+    dns: { listen: `${LOOPBACK}:${ports.dns}`, check: 'off' },
     rpc: { listen: '127.0.0.1:0' },
     p2p: {
       listen: [`/ip4/${LOOPBACK}/tcp/${ports.p2p}`],

@@ -28,6 +28,7 @@ describe('layOut', () => {
       const config = loadConfig({ file: join(pop.directory, 'presage.toml'), env: {} });
       expect(config.http.listen).toEqual([{ host: '127.0.0.1', port: pop.ports.http }]);
       expect(config.clock).toEqual(time);
+      expect(config.dns.check).toBe('off');
       founders.add(config.cluster.founders);
       expect(config.dataDir).toBe(join(pop.directory, 'data'));
       const path = config.cluster.certificate ?? '';
