@@ -1,4 +1,4 @@
-/** Takes screenshots of the dashboard of five real PoPs, with a flash crowd, purges, a drained PoP and a lost one. */
+/** Takes screenshots of the dashboard of five real PoPs, with daily peaks, a flash crowd, purges, a drained PoP and a lost one. */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { rpcClient } from '../../node/admin/rpc/client.ts';
@@ -7,8 +7,10 @@ import { DemoCluster } from '../../node/cli/demo/cluster/cluster.ts';
 import { ORIGIN_PACE, startOrigin } from '../../node/cli/demo/cluster/origin.ts';
 import { demandTime, pause, play } from '../../node/cli/demo/cluster/player.ts';
 import { DemoResolver } from '../../node/cli/demo/cluster/resolver.ts';
-import { DEMO_HOST, itemAt, type LoadRequest } from '../../node/cli/demo/load/load.ts';
+import { below, DEMO_HOST, itemAt, type Load, type LoadRequest } from '../../node/cli/demo/load/load.ts';
+import { placeAt } from '../../node/cli/demo/load/places.ts';
 import { zipfLoad } from '../../node/cli/demo/load/zipf.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { launchBrowser, openView } from '../support/browser.ts';
 
 const POPS = 5;
@@ -17,6 +19,16 @@ const RELEASE = '/clips/trophy.mp4';
 const SIZES = { desktop: { width: 1360, height: 900 }, phone: { width: 390, height: 844 } };
 /** The load lasts longer than the story, so that it still runs during the screenshots. */
 const LOAD_MS = 360_000;
+const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
+/** Speed of the demand clock. An epoch is an hour of demand time, so the story covers more than a day. */
+const SPEED = 600;
+const PAST_DAYS = 5;
+/** The hour after the start at which the evening of each region begins. */
+const EVENINGS = [3, 6, 21, 14, 11];
+/** Programs and viewers of one evening in one region. A daily cycle is learned from 24 requests a day for a file. */
+const PROGRAMS = 20;
+const VIEWERS = 900;
 
 const { positionals } = parseArgs({ allowPositionals: true });
 const [directory] = positionals;
@@ -25,22 +37,41 @@ if (directory === undefined) {
   process.exit(2);
 }
 
-/** The readers of the demo's news site at a quarter of their rate, and a clip that spreads from region to region. */
-function createLoad() {
-  const { files, requests, end } = zipfLoad({ seed: 1, start: 0, regions: POPS });
-  const load: LoadRequest[] = requests
-    .filter(({ path }) => files.get(path)?.publishedMs === undefined)
-    .map((request) => ({ ...request, at: (request.at * LOAD_MS) / end }));
-  for (let region = 0; region < POPS; region += 1) {
-    for (let at = 60_000 + 15_000 * region; at < LOAD_MS; at += region === 0 ? 80 : 150 * region)
-      load.push({ at, region, client: load.length, path: CLIP });
+/**
+ * Each day has the readers of the demo's news site, and in each region an evening at which people open that region's programs.
+ * The PoPs import the earlier days. Late in the run, a clip spreads from region to region, which no history shows.
+ */
+function createLoad(start: number): Load {
+  const random = seededRandom(1);
+  const site = zipfLoad({ seed: 1, start: 0, regions: POPS });
+  const files = new Map(site.files);
+  const readers = site.requests.filter(
+    ({ path }) => path.startsWith('/news/') || path.startsWith('/images/'),
+  );
+  const all: LoadRequest[] = [];
+  const add = (at: number, region: number, path: string) =>
+    all.push({ at: start + Math.round(at), region, client: all.length % 5_000, path });
+  for (let day = -PAST_DAYS; day * DAY_MS < SPEED * LOAD_MS; day += 1) {
+    for (const { region, path } of readers)
+      if (random.float() < 0.15) add((day + random.float()) * DAY_MS, region, path);
+    for (const [region, hour] of EVENINGS.entries())
+      for (let viewer = 0; viewer < VIEWERS; viewer += 1) {
+        const path = `/programs/${placeAt(region).region}-${1 + below(random, PROGRAMS)}.mp4`;
+        files.set(path, { path, size: 60_000, type: 'video/mp4', tags: [], maxAgeS: 86_400 });
+        add(day * DAY_MS + (hour + 2 * random.float() + 2 * random.float()) * HOUR_MS, region, path);
+      }
   }
-  return { files: [...files.values()], requests: load.sort((a, b) => a.at - b.at) };
+  for (let region = 0; region < POPS; region += 1)
+    for (let ms = 120_000 + 10_000 * region; ms < LOAD_MS; ms += region === 0 ? 400 : 800)
+      add(SPEED * ms, region, CLIP);
+  all.sort((a, b) => a.at - b.at);
+  const [past, requests] = [all.filter(({ at }) => at < start), all.filter(({ at }) => at >= start)];
+  return { ...site, start, end: start + SPEED * LOAD_MS, files, past, requests };
 }
 
 async function tellStory({ pops }: DemoCluster): Promise<void> {
   const rpc = rpcClient(join(itemAt(pops, 0).options.directory, 'data'));
-  await pause(90_000);
+  await pause(110_000);
   await rpc.call('purge', { prefix: `${DEMO_HOST}/shop/` });
   await rpc.call('announce', { url: DEMO_HOST + RELEASE, at: Date.now() + 540_000, expect: 50_000 });
   await pause(20_000);
@@ -77,15 +108,18 @@ async function takeScreenshots(link: string, into: string): Promise<void> {
   }
 }
 
-const { files, requests } = createLoad();
-const origin = startOrigin({ seed: 1, pace: ORIGIN_PACE, files });
+// The run starts at a whole hour of demand time, half a minute from now.
+const start = HOUR_MS * Math.floor(Date.now() / HOUR_MS);
+const time = demandTime(start, Date.now() + 30_000, SPEED);
+const load = createLoad(start);
+const origin = startOrigin({ seed: 1, pace: ORIGIN_PACE, files: [...load.files.values()] });
 const originPort = await origin.remote.listen('127.0.0.1');
 const cluster = await DemoCluster.prepare(
   {
     pops: POPS,
     originPort,
-    time: { offset: 0, speed: 1 },
-    epochMs: 10_000,
+    time,
+    epochMs: HOUR_MS / SPEED,
     storageBytes: 64 << 20,
     agree: true,
   },
@@ -106,11 +140,11 @@ try {
   const link = await itemAt(cluster.pops, 0).dashboardLink();
   console.error(`The cluster runs for three minutes: ${link}`);
   await origin.remote.begin(1);
-  void play(requests, demandTime(0, Date.now(), 1), clients, {
+  void play(load.requests, time, clients, {
     onResult: () => undefined,
     signal: done.signal,
   });
-  await tellStory(cluster);
+  await Promise.all([itemAt(cluster.pops, 0).ingest(load), tellStory(cluster)]);
   await takeScreenshots(link, directory);
 } finally {
   done.abort();
