@@ -7,6 +7,7 @@ import {
   TOP_SPAN_MAX_MS,
   type TopReport,
   type TopRequest,
+  URL_SUMS,
   type UrlRow,
   type UrlSums,
 } from './request-messages.ts';
@@ -43,13 +44,7 @@ export const emptySums = (): UrlSums => ({
 });
 
 export function addSums(total: UrlSums, part: UrlSums): UrlSums {
-  // Name each field. A loop over the names is several times slower, and this runs for each sampled request.
-  total.requests += part.requests;
-  total.bytes += part.bytes;
-  total.misses += part.misses;
-  total.clientErrors += part.clientErrors;
-  total.serverErrors += part.serverErrors;
-  total.waitMs += part.waitMs;
+  for (const name of URL_SUMS) total[name] += part[name];
   return total;
 }
 
