@@ -49,8 +49,11 @@ export interface Memory {
   readonly spareBytes: number;
   readonly isExhausted: boolean;
   readonly limit: Limit;
-  /** Counts bytes of a large download. Returns a promise if it must pause. */
-  received(bytes: number): Promise<void> | undefined;
+  /**
+   * Counts bytes of a response. Returns a promise if it must pause. Its start pauses only if memory is exhausted, or a
+   * picture would wait for the next piece of every download.
+   */
+  received(bytes: number, isStart: boolean): Promise<void> | undefined;
   /** Counts memory that a client has made this thread take. One turn of the event loop can take too much to wait for a timer. */
   took(bytes: number): void;
   /** Adds a function that frees memory. It is called ten times per second while memory is short. */
@@ -88,16 +91,16 @@ export class MemoryMonitor implements Memory {
     this.#sample();
   }
 
-  received(bytes: number): Promise<void> | undefined {
+  received(bytes: number, isStart: boolean): Promise<void> | undefined {
     this.#unmeasuredBytes += bytes;
     if (this.#unmeasuredBytes >= SAMPLE_BYTES) this.#measure();
     const now = this.#clock.monotonic();
     if (this.#rate.take(now, bytes)) return undefined;
+    this.#rate.spend(now, bytes);
+    if (isStart && !this.isExhausted) return undefined;
     // A count alone, because a forced collection would cost more than this pause.
     this.#countPause();
-    this.#rate.spend(now, bytes);
-    const delayMs = this.#rate.delayMs(now);
-    return sleep(this.#clock, delayMs);
+    return sleep(this.#clock, this.#rate.delayMs(now));
   }
 
   took(bytes: number): void {

@@ -1,6 +1,7 @@
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import { addCount } from '../../../protocol/core/maps.ts';
+import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { highest } from '../../../protocol/core/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
@@ -199,7 +200,7 @@ export class Quotas {
       received: (bytes, isShared) => {
         receivedBytes += bytes;
         const isLarge = receivedBytes > SMALL_BYTES;
-        const pause = isLarge ? this.#deps.memory?.received(bytes) : undefined;
+        const pause = isLarge ? this.#deps.memory?.received(bytes, receivedBytes <= CHUNK_BYTES) : undefined;
         if (isExempt) return pause;
         const delay = isShared ? undefined : this.#spend(network, 'bandwidth', bytes, signal);
         if (!isLarge) return delay;

@@ -89,7 +89,19 @@ describe('When memory runs short', () => {
   it('downloads slow down before it is exhausted', () => {
     const memory = new MemoryMonitor(undefined, world);
     memory.close();
-    expect(memory.received(memory.limit.max)).toBeInstanceOf(Promise);
+    expect(memory.received(memory.limit.max, false)).toBeInstanceOf(Promise);
+  });
+
+  it.each([
+    { level: 'ample', total: undefined, pauses: false },
+    { level: 'exhausted', total: MIB, pauses: true },
+  ])('a picture waits behind downloads only if it is exhausted: $level', ({ total, pauses }) => {
+    const memory = new MemoryMonitor(total, { ...world, clock: new StepClock() });
+    const quotas = new Quotas(QUOTAS, { ...world, memory });
+    const received = (network: number, bytes: number) =>
+      quotas.admit(clientOf(network, true)).received(bytes);
+    expect(received(1, memory.limit.max + 2 * MIB)).toBeInstanceOf(Promise);
+    expect(received(2, 500_000) !== undefined).toBe(pauses);
   });
 
   it('idle buffers are freed while it is short', () => {
