@@ -33,10 +33,10 @@ export function failure(one: Case): string | undefined {
   const cause = causes.find(Boolean) ?? '';
   if (!received || isError(one))
     return `failure: a request gets ${received?.status ?? 'no response'}${cause}`;
-  if (!received.isWhole)
-    return isVersionGone(one) && (deaths.length > 0 || mayReadAlong(one))
-      ? undefined
-      : `failure: a download is cut${cause}`;
+  const needsFirstSource = isVersionGone(one) && (deaths.length > 0 || mayReadAlong(one));
+  if (!received.isWhole) return needsFirstSource ? undefined : `failure: a download is cut${cause}`;
+  // The reader of a stalled body tries one other source. If that has other bytes, it waits, and spares the origin.
+  if (needsFirstSource && faults.some(({ fault }) => fault === 'stall')) return undefined;
   const ownMs = own.reduce((sum, { thinkMs }) => sum + thinkMs, 0);
   return endedAt - startedAt - ownMs > PATIENCE_MS
     ? `failure: a request waits for a timeout${cause}`
