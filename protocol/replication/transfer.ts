@@ -42,14 +42,16 @@ export class Transfer {
   #left: number;
   #arrived = 0;
 
-  /** `start`, from 0 to 1, selects the first chunk to request. The transfer wraps around at the end of the blob. */
+  /** Requests begin with the chunk `start`, and wrap around at the end of the blob. */
   constructor(
     missing: readonly number[],
     holders: readonly { pop: PopId; roundTripMs: number | undefined }[],
     start = 0,
   ) {
-    const first = Math.floor(missing.length * start);
-    this.#waiting = [...missing.slice(first), ...missing.slice(0, first)];
+    this.#waiting = [
+      ...missing.filter((chunk) => chunk >= start),
+      ...missing.filter((chunk) => chunk < start),
+    ];
     this.#left = missing.length;
     this.#sources = holders
       .map(({ pop, roundTripMs = 1_000 }) => ({

@@ -82,6 +82,8 @@ export interface PeerFill {
       readonly onBehalf?: { readonly parents: readonly PopId[]; readonly headers: Fields } | undefined;
       /** See `Pull.isBulk`. */
       readonly isBulk?: boolean;
+      /** See `Pull.firstByteOf`. */
+      readonly firstByteOf?: (size: number) => number | undefined;
       /** See `FillDetails.awaitRun`. */
       readonly beforeStore?: (() => Promise<void>) | undefined;
       /** Called if PoPs store the resource, but the origin is expected to be faster. */

@@ -11,6 +11,7 @@ import { freshen, withStoredBody } from '../cache/freshen.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { isRegistryManifest } from '../semantics/named-content.ts';
+import { parseRanges } from '../semantics/ranges.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { unkeyedNames } from '../semantics/variants.ts';
 import type { Auditor } from './auditor.ts';
@@ -385,7 +386,7 @@ export class Upstream {
     const { metrics, clock } = this.#context.deps;
     const { pace, awaited } = fill;
     const route = fill.route();
-    const { purpose, resolved, source, younger, headers } = request;
+    const { purpose, resolved, source, younger, headers, lines } = request;
     const controller = new AbortController();
     const { signal } = fill.waiters;
     signal.addEventListener('abort', () => controller.abort(signal.reason));
@@ -407,6 +408,7 @@ export class Upstream {
         // Copies that can wait come from the nearest holder, which spares the parent's uplink.
         endsAtParent: route?.isHeld && !PURPOSES[purpose].isBulk && !isPulledFromParent(request),
         onBehalf: route && isPulledFromParent(request) ? { parents: route.pops, headers } : undefined,
+        firstByteOf: (size) => parseRanges(lines('range')[0] ?? '', size)?.[0]?.start,
         beforeStore: request.awaitRun,
         ...hooks,
         ...(younger && { variant: younger.variant, maxAgeMs: younger.maxAgeMs }),

@@ -36,6 +36,8 @@ export interface ContentTransferOptions {
   readonly pace?: ((bytes: number) => Promise<void>) | undefined;
   /** Resolves when a client starts to wait. Chunks are then fetched in order. */
   readonly awaited?: Promise<void> | undefined;
+  /** The byte at which the client that has caused the transfer will begin to read. */
+  readonly firstByte?: number | undefined;
   /** Delays the end of the blob, whose chunks can be read in the meantime. */
   readonly beforeStore?: (() => Promise<void>) | undefined;
   /** See `Transfers.fetch`. */
@@ -94,7 +96,7 @@ export class ContentTransfer {
   /** Resolves when the blob is stored. Throws `CONTENT_MISSING`, `STORE_*` or `CANCELLED`; verified chunks are kept. */
   async run(): Promise<void> {
     const { replica, chunks } = this.#content;
-    const { holders, receivers, encrypted, awaited } = this.#options;
+    const { holders, receivers, encrypted, pace, awaited } = this.#options;
     const { blobs, peers } = this.#deps;
     const assembler = await blobs.resume(
       { hash: replica.content, size: replica.size, chunks },
@@ -103,7 +105,7 @@ export class ContentTransfer {
     this.#resumedBytes = (chunks.length - assembler.missing().length) * CHUNK_BYTES;
     const sources = [...holders, ...receivers].map((pop) => ({ pop, roundTripMs: peers.roundTripMs(pop) }));
     const transfer = new Transfer(assembler.missing(), sources, this.#start());
-    void awaited?.then(() => transfer.hurry());
+    if (pace) void awaited?.then(() => transfer.hurry());
     const active = new Set<Promise<void>>();
     try {
       while (!transfer.done) {
@@ -120,12 +122,13 @@ export class ContentTransfer {
     }
   }
 
-  /** Returns the position to start at, 0 … 1. It differs between PoPs, so that they can exchange chunks. */
+  /** Returns the first chunk to request. Without a client, it differs between PoPs, so that they can exchange chunks. */
   #start(): number {
     const { self, connected } = this.#deps.peers;
-    if (!this.#options.pace) return 0;
+    const { pace, firstByte = 0 } = this.#options;
+    if (!pace) return Math.floor(firstByte / CHUNK_BYTES);
     const pops = [self, ...connected()].sort();
-    return pops.indexOf(self) / pops.length;
+    return Math.floor((this.#content.chunks.length * pops.indexOf(self)) / pops.length);
   }
 
   /** Requests as many chunks as the schedule allows now. */

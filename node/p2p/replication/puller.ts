@@ -87,6 +87,8 @@ export interface Pull extends Waiter {
   readonly isBulk?: boolean;
   /** Set if a client waits or will come soon: the expected size, for which one request should then be enough. */
   readonly urgentBytes?: number;
+  /** Returns the byte at which a client will begin to read a body of this size. */
+  readonly firstByteOf?: (size: number) => number | undefined;
   /** Whether a replica that came with its body is only served, and not stored. */
   readonly passesThrough?: (replica: Replica) => boolean;
   /** The file that a slice belongs to. */
@@ -401,7 +403,7 @@ export class Puller {
   }
 
   #transfer(
-    { source, pace, awaited, beforeStore }: Pull,
+    { source, pace, awaited, firstByteOf, beforeStore }: Pull,
     content: OfferedContent,
     { body, receivers }: OfferedReplica,
     holders: Holders,
@@ -422,6 +424,7 @@ export class Puller {
       signal,
       pace,
       awaited,
+      firstByte: firstByteOf?.(replica.size),
       beforeStore,
       encrypted: this.#isPrivate(replica),
       forwardable: this.#bulkPulls.get(key16)?.resolve,

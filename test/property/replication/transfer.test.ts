@@ -23,7 +23,7 @@ describe('Transfer', () => {
           const transfer = new Transfer(
             Array.from({ length: chunks }, (_, n) => n),
             holders,
-            random.float(),
+            Math.floor(random.float() * chunks),
           );
           const arrived: number[] = [];
           let flying: ChunkCall[] = [];
