@@ -32,6 +32,7 @@ export function fillFor(
     interim: undefined,
     stripped: request.stripped,
     isDirect: false,
+    isSliced: false,
     ...details,
   };
 }

@@ -158,7 +158,7 @@ export interface FillDetails {
   readonly crossed?: { readonly variant: string; readonly notes: Fields };
   /** The client's own range and conditions, while the response may turn out to be its only one. */
   readonly ownRange?: Fields;
-  /** Whether other PoPs have sliced the file. */
+  /** Whether the file is known to need slices, as when other PoPs have sliced it. Only its head is then requested. */
   readonly isSliced?: boolean;
   /** Set for replication and prefetches, for which no client waits. */
   readonly replication?: Pick<

@@ -76,10 +76,11 @@ describe('A download', () => {
     await expect.poll(slices).toBe(13);
   });
 
-  it('continues with slices if the origin breaks off', async () => {
-    const { read, slices } = await begin((response) => setTimeout(() => response.destroy(), 100));
+  it('continues with slices if the origin breaks off, and does not request all of it again', async () => {
+    const { read, slices, ranges } = await begin((response) => setTimeout(() => response.destroy(), 100));
     expect((await read()).equals(FILE)).toBe(true);
     await expect.poll(slices).toBeGreaterThanOrEqual(10);
+    expect(ranges.filter((range) => !range)).toHaveLength(1);
   });
 
   it('does not delay a range beside it, whose slices stay when its client leaves', async () => {
