@@ -278,9 +278,10 @@ describe('Compose file', () => {
     await expect
       .poll(async () => (await presage(['status'], { cwd: folder('sin1') })).out, SLOW)
       .toMatch(/agreed.*2 of 2 connected/s);
-    expect((await run('operator', ['curl', 'http://nyc1:8080/a'])).stdout).toBe(
-      'The origin was asked for /a\n',
-    );
+    // A PoP connects to its peers before it opens its HTTP port.
+    await expect
+      .poll(async () => (await run('operator', ['curl', 'http://nyc1:8080/a'])).stdout, SLOW)
+      .toBe('The origin was asked for /a\n');
     expect((await run('nyc1', ['presage', 'doctor'])).stdout).toMatch(/^ok +peers +2 of 2 connected/m);
   });
 });
