@@ -37,6 +37,8 @@ const FILM = '/films/new.mp4';
 const VIRAL = ALL_POPS.filter((pop) => pop !== BESIDE_ORIGIN).map((pop) =>
   request(START_MS + 4_000, pop, FILM, 30_000),
 );
+/** Each child opens a body link with its first request, and does not wait for it. That takes a handshake and a request. */
+const BODY_LINKS = VIRAL.length - 1;
 const COUNTED = [...NEW, ...HELD_NEARBY, ...HELD_FAR_AWAY, ...VIRAL];
 
 const namesOf = (requests: readonly Request[]) => requests.map(({ path, pop }) => `${path} by ${pop}`).sort();
@@ -85,7 +87,7 @@ describe.runIf(canRace())('Misses across real distances', () => {
 
   it('take one call to a near holder, whatever their size', () => {
     expect(presage.calls.replica).toBe(HELD_NEARBY.length);
-    expect(presage.traffic.transfer.exchanges).toBe(0);
+    expect(presage.traffic.transfer.exchanges).toBe(2 * BODY_LINKS);
   });
 
   it('collapse at a near parent only for a new file that may be large', () => {
@@ -94,7 +96,8 @@ describe.runIf(canRace())('Misses across real distances', () => {
   });
 
   it('find their connections open', () => {
-    expect(presage.traffic.p2p.connections + presage.traffic.transfer.connections).toBe(0);
+    expect(presage.traffic.p2p.connections).toBe(0);
+    expect(presage.traffic.transfer.connections).toBe(BODY_LINKS);
     // Two requests of one PoP may overlap on a busy machine.
     expect(presage.traffic.origin.connections).toBeLessThan(POPS / 2);
   });
