@@ -96,10 +96,11 @@ export class MemoryMonitor implements Memory {
     if (this.#unmeasuredBytes >= SAMPLE_BYTES) this.#measure();
     const now = this.#clock.monotonic();
     if (this.#rate.take(now, bytes)) return undefined;
-    this.#rate.spend(now, bytes);
+    // Charge nothing for bytes that do not pause, or a stream of pictures would run up a debt that stops all downloads.
     if (isStart && !this.isExhausted) return undefined;
     // A count alone, because a forced collection would cost more than this pause.
     this.#countPause();
+    this.#rate.spend(now, bytes);
     return sleep(this.#clock, this.#rate.delayMs(now));
   }
 

@@ -104,6 +104,14 @@ describe('When memory runs short', () => {
     expect(received(2, 500_000) !== undefined).toBe(pauses);
   });
 
+  it('pictures that do not wait leave no debt to downloads', async () => {
+    const clock = new StepClock();
+    const memory = new MemoryMonitor(undefined, { ...world, clock });
+    expect(memory.received(100 * memory.limit.max, true)).toBeUndefined();
+    await clock.advance(1_000);
+    expect(memory.received(MIB, false)).toBeUndefined();
+  });
+
   it('idle buffers are freed while it is short', () => {
     const piece = pooled(MIB);
     recycle(piece);
