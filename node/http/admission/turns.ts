@@ -8,14 +8,18 @@ export interface TurnShare {
 }
 
 /**
- * Spreads work over the turns of the event loop, in the order of its arrival. Otherwise, a small request or a peer would wait
- * for megabytes from every origin connection, or for thousands of misses. The loop never idles while work waits.
+ * Spreads work over the turns of the event loop. Otherwise, a small request or a peer would wait for megabytes from every
+ * origin connection, or for thousands of misses. The loop never idles while work waits.
+ *
+ * Equal work keeps its order. A short piece overtakes long ones, so that a picture gets as many bytes as each download.
  */
 export class Turns {
   readonly #clock: Clock;
   readonly #yieldTurn: () => Promise<void>;
   readonly #share: TurnShare;
-  readonly #waiting: { readonly work: number; readonly resolve: () => void }[] = [];
+  readonly #waiting: { readonly work: number; readonly dueAt: number; readonly resolve: () => void }[] = [];
+  /** The work that each waiter has had so far, if all got the same. */
+  #progress = 0;
   #credit = 0;
   #isRunning = false;
 
@@ -36,7 +40,9 @@ export class Turns {
       return undefined;
     }
     if (!this.#isRunning) void this.#run();
-    return new Promise((resolve) => this.#waiting.push({ work, resolve }));
+    const dueAt = this.#progress + work;
+    const at = this.#waiting.findLastIndex((other) => other.dueAt <= dueAt) + 1;
+    return new Promise((resolve) => this.#waiting.splice(at, 0, { work, dueAt, resolve }));
   }
 
   async #run(): Promise<void> {
@@ -52,6 +58,7 @@ export class Turns {
         const next = this.#waiting.shift();
         if (!next) break;
         this.#credit -= next.work;
+        this.#progress = next.dueAt;
         next.resolve();
       }
     } while (this.#waiting.length > 0);

@@ -35,6 +35,20 @@ it('large downloads take turns, and small responses never wait for one', async (
   expect(turns).toEqual([]);
 });
 
+it('a picture overtakes the long pieces of downloads, but only until it has had as many bytes', async () => {
+  const quotas = new Quotas(QUOTAS, { ...world, clock: new StepClock(), yieldTurn: () => settled() });
+  const served: string[] = [];
+  const receive = async (network: number, name: string, pieces: readonly number[]) => {
+    const permit = quotas.admit(clientOf(network));
+    for (const bytes of pieces) {
+      await permit.received(bytes);
+      served.push(name);
+    }
+  };
+  await Promise.all([receive(1, 'download', [MIB]), receive(2, 'picture', [400_000, 400_000, 400_000])]);
+  expect(served).toEqual(['picture', 'picture', 'download', 'picture']);
+});
+
 describe('When memory runs short', () => {
   function start(level: 'short' | 'exhausted') {
     const [clock, memory] = [new StepClock(), new SetMemory()];
