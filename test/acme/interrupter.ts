@@ -4,6 +4,7 @@ import type { IncomingMessage } from 'node:http';
 import { createServer, request } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
+import { freePort } from '../support/ports.ts';
 import type { Pebble } from './pebble.ts';
 
 /** The requests of an order, by Pebble's paths. `result` reads the order after `finalize-order`. */
@@ -63,7 +64,7 @@ export async function startInterrupter(
     if (status) response.writeHead(status).end();
     else response.destroy();
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   return {
     directory: `https://127.0.0.1:${(server.address() as AddressInfo).port}/dir`,
     planned,

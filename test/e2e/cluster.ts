@@ -99,7 +99,7 @@ export async function startCluster(
   const revokePop = (pop: string) => revoke(operator, [pop], { now: Date.now() });
   const revocations = await revokePop(popIdOf(generateKeyPairSync('ed25519').privateKey));
   const { links } = options;
-  /** The p2p port of each PoP; 0 for any. */
+  /** The p2p port of each PoP; 0 for a new one at each start. */
   const ports: number[] = [];
   for (const index of names.keys()) ports.push(links || index === 0 ? await freePort() : 0);
   const transferPorts = await Promise.all(names.map(() => (links ? freePort() : 0)));
@@ -108,7 +108,7 @@ export async function startCluster(
   const [publicPorts, publicTransferPorts] = [await behindLinks(ports), await behindLinks(transferPorts)];
   const pids = new Map<number, number | undefined>();
   links?.setPids((index) => pids.get(index));
-  const start = (index: number) => {
+  const start = async (index: number) => {
     const file = files[index];
     if (!file) throw new RangeError(`no PoP ${index}`);
     const config = join(directory, `${names[index]}.toml`);
@@ -116,7 +116,7 @@ export async function startCluster(
       config,
       `[cluster]\ncertificate = "${file.certificatePath}"\nkey = "${file.keyPath}"\ncharter = "${charterOf(index)}"\nrevocations = "${revocations.path}"\n${founders && isFounder(index) ? `founders = "${founders.path}"\n` : ''}`,
     );
-    const listen = `/ip4/${peerAddressOf(index)}/tcp/${ports[index]}`;
+    const listen = `/ip4/${peerAddressOf(index)}/tcp/${ports[index] || (await freePort())}`;
     const bootstrap =
       index === 0
         ? []
@@ -129,8 +129,8 @@ export async function startCluster(
       join(directory, names[index] ?? '', 'data'),
       [
         ...['--config', config, '--listen', listen, ...bootstrap, ...announce],
-        ...['--transfer', `${peerAddressOf(index)}:${transferPorts[index]}`],
-        ...(flags.includes('--http') ? [] : ['--http', `${host}:0`]),
+        ...['--transfer', `${peerAddressOf(index)}:${transferPorts[index] || (await freePort())}`],
+        ...(flags.includes('--http') ? [] : ['--http', `${host}:${await freePort()}`]),
         ...(index === 2 ? SMALL_MACHINE : []),
         ...(options.exactSources ? EXACT_SOURCES : []),
         ...['--dns', `${host}:0`, ...flags],

@@ -1,5 +1,7 @@
+import { once } from 'node:events';
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
+import { freePort } from '../support/ports.ts';
 
 /**
  * `open` forwards data. `hole` stalls silently, like packet loss, until the link opens again. `cut` closes connections
@@ -39,7 +41,7 @@ export class Links {
     });
     this.#servers.push(server);
     this.#count = Math.max(this.#count, index + 1);
-    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+    await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
     return (server.address() as AddressInfo).port;
   }
 

@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { freePort } from '../support/ports.ts';
 
 /** An origin that generates bodies from path and version, so that tests can check every byte. */
 export interface TestOrigin {
@@ -73,7 +74,7 @@ export async function startOrigin({ sendsDate = true } = {}): Promise<TestOrigin
       .writeHead(200, { ...headers, 'content-length': body.length })
       .end(request.method === 'HEAD' ? undefined : body);
   });
-  server.listen(0, '127.0.0.1');
+  server.listen(await freePort(), '127.0.0.1');
   await once(server, 'listening');
   return Object.assign(origin, { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}` });
 }

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingHttpHeaders, type OutgoingHttpHeaders } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { freePort } from './ports.ts';
 
 export const MIB = 1 << 20;
 const PIECE_BYTES = 64 << 10;
@@ -70,7 +71,7 @@ export class FileOrigin {
 
   /** Returns the URL of the origin. */
   async listen(host = '127.0.0.1'): Promise<string> {
-    await once(this.#server.listen(0, host), 'listening');
+    await once(this.#server.listen(await freePort(host), host), 'listening');
     return `http://${host}:${(this.#server.address() as AddressInfo).port}`;
   }
 

@@ -8,6 +8,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { presage } from '../support/command.ts';
+import { freePort } from '../support/ports.ts';
 
 it('an origin that answers a refresh with Retry-After gets only the requests of clients', async () => {
   const background: string[] = [];
@@ -17,7 +18,7 @@ it('an origin that answers a refresh with Retry-After gets only the requests of 
     if (isLimited) response.writeHead(429, { 'retry-after': '300' }).end();
     else response.writeHead(200, { 'cache-control': 'max-age=4' }).end(url);
   });
-  await once(origin.listen(0, '127.0.0.1'), 'listening');
+  await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
   const { port } = origin.address() as AddressInfo;
   const pop = await startDaemon(scratch(onTestFinished), ['--origin', `http://127.0.0.1:${port}`]);
   onTestFinished(async () => {
@@ -55,7 +56,7 @@ it('stale-while-revalidate and rehearsals obey Retry-After, and one client canno
         .writeHead(200, { 'cache-control': 'max-age=1, stale-while-revalidate=600', age: '2' })
         .end(url);
   });
-  await once(origin.listen(0, '127.0.0.1'), 'listening');
+  await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
   const url = `http://127.0.0.1:${(origin.address() as AddressInfo).port}`;
   const file = join(scratch(onTestFinished), 'presage.toml');
   const write = (at: string) =>

@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { scratch, startDaemon } from '../e2e/daemon.ts';
+import { freePort } from '../support/ports.ts';
 import { SEED } from '../support/seed.ts';
 
 // Many clients read, write and purge the same files, while a small store keeps evicting them. Every byte is checked.
@@ -76,7 +77,7 @@ describe('A PoP whose store keeps turning over', () => {
   it('serves no wrong byte, no error, and no version from before a write or a purge', async () => {
     const origin = createServer(serve);
     origin.keepAliveTimeout = 0;
-    await once(origin.listen(0, '127.0.0.1'), 'listening');
+    await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
     onTestFinished(() => origin.close().closeAllConnections());
     const daemon = await startDaemon(directory, [
       ...['--origin', `http://127.0.0.1:${(origin.address() as AddressInfo).port}`, '--preset', 'static'],

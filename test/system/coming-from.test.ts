@@ -85,7 +85,7 @@ const clientOf =
   };
 
 beforeAll(async () => {
-  await once(origin.listen(0, '127.0.0.1'), 'listening');
+  await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
   writeFileSync(join(directory, '500.html'), ERROR_PAGE);
   const sites = EXAMPLES.filter(({ language }) => language === 'toml').map(({ text }) => text);
   writeFileSync(

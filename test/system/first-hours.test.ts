@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { METHODS, type Result } from '../../node/admin/rpc/methods/methods.ts';
 import { type Daemon, http, scratch, startDaemon } from '../e2e/daemon.ts';
+import { freePort } from '../support/ports.ts';
 
 /** Sends the first segment of the path as Cache-Control. */
 const origin = createServer(({ url = '' }, response) => {
@@ -16,7 +17,7 @@ let address: string;
 let daemon: Daemon;
 
 beforeAll(async () => {
-  await once(origin.listen(0, '127.0.0.1'), 'listening');
+  await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
   address = `127.0.0.1:${(origin.address() as AddressInfo).port}`;
   // If this fails, another program has the port, which serves the test just as well.
   await once(multicastDns.bind(5353, '127.0.0.1'), 'listening').catch(() => undefined);

@@ -6,12 +6,16 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { scratch, startDaemon } from '../e2e/daemon.ts';
 import { presage } from '../support/command.ts';
+import { freePort } from '../support/ports.ts';
 import { IS_LONG } from '../support/programs.ts';
 
 const SITES = IS_LONG ? 1_000 : 300;
 
 async function originWith(status: number): Promise<string> {
-  const server = createServer((_, response) => response.writeHead(status).end('page')).listen(0, '127.0.0.1');
+  const server = createServer((_, response) => response.writeHead(status).end('page')).listen(
+    await freePort(),
+    '127.0.0.1',
+  );
   onTestFinished(() => void server.close());
   await once(server, 'listening');
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;

@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 import { http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { MIB } from '../support/file-origin.ts';
+import { freePort } from '../support/ports.ts';
 
 it('keeps popular files while archives pass that together exceed the store', async () => {
   const archives = Array.from({ length: 6 }, (_, at) => `/archive/${at}`);
@@ -19,7 +20,7 @@ it('keeps popular files while archives pass that together exceed the store', asy
     response.write(body.subarray(1), () => ++sent === archives.length && allSent.resolve());
     void allSent.promise.then(() => response.end('.'));
   });
-  await once(origin.listen(0, '127.0.0.1'), 'listening');
+  await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
   const url = `http://127.0.0.1:${(origin.address() as AddressInfo).port}`;
   const pop = await startDaemon(scratch(onTestFinished), ['--origin', url, '--storage-budget', '64MiB']);
   onTestFinished(async () => {

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { type Daemon, http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { presage } from '../support/command.ts';
+import { freePort } from '../support/ports.ts';
 
 const directory = scratch(afterAll);
 const [file, dataDir] = [join(directory, 'presage.toml'), join(directory, 'data')];
@@ -67,7 +68,7 @@ const start = async () => {
 };
 
 beforeAll(async () => {
-  await once(origin.listen(0, '127.0.0.1'), 'listening');
+  await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
   writeFileSync(file, toml());
   await start();
   for (const path of ['/page', '/list?page=7', '/list?page=8', '/page?fbclid=1']) await get(path);

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { startCluster } from '../e2e/cluster.ts';
 import { scratch, startDaemon } from '../e2e/daemon.ts';
+import { freePort } from '../support/ports.ts';
 import { installed } from '../support/programs.ts';
 
 const FLAGS = ['--origin', 'http://127.0.0.1:9'];
@@ -32,7 +33,7 @@ describe('A daemon that starts', () => {
     ['--http', '127.0.0.1:'],
     ['--dns', '127.0.0.1:'],
   ])('exits if the port of %s is taken, although its threads have started', async (flag, prefix) => {
-    const other = createServer().listen(0, '127.0.0.1');
+    const other = createServer().listen(await freePort(), '127.0.0.1');
     onTestFinished(() => void other.close());
     await once(other, 'listening');
     const { port } = other.address() as AddressInfo;

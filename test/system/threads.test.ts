@@ -12,6 +12,7 @@ import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { READ_VARIANTS_MAX } from '../../node/storage/store-view.ts';
 import { http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin } from '../e2e/origin.ts';
+import { freePort } from '../support/ports.ts';
 import { connectToEachThread, get } from '../support/thread-clients.ts';
 
 const directory = scratch(afterAll);
@@ -119,7 +120,7 @@ describe.skipIf(process.platform !== 'linux')('A daemon with two HTTP threads', 
       response
         .writeHead(200, { 'cache-control': 'max-age=600', vary: 'User-Agent' })
         .end(headers['user-agent']),
-    ).listen(0, '127.0.0.1');
+    ).listen(await freePort(), '127.0.0.1');
     await once(origin, 'listening');
     onTestFinished(() => void origin.close());
     const { port } = origin.address() as AddressInfo;
@@ -148,7 +149,7 @@ describe.skipIf(process.platform !== 'linux')('A daemon with two HTTP threads', 
       const type = url === '/' ? 'text/html' : 'image/png';
       response.writeHead(200, { 'cache-control': 'max-age=600', 'content-type': type });
       response.end(url === '/' ? images.map((path) => `<img src="${path}">`).join('') : url);
-    }).listen(0, '127.0.0.1');
+    }).listen(await freePort(), '127.0.0.1');
     await once(origin, 'listening');
     onTestFinished(() => void origin.close());
     const { port } = origin.address() as AddressInfo;
@@ -190,7 +191,7 @@ describe.skipIf(process.platform !== 'linux')('A daemon with two HTTP threads', 
         response.setHeader('content-range', `bytes ${from}-${Number(from) + part.length - 1}/${body.length}`);
       response.writeHead(from ? 206 : 200, { ...fields, 'content-length': part.length }).end(part);
     });
-    await once(origin.listen(0, '127.0.0.1'), 'listening');
+    await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
     const dataDir = join(directory, 'kinds');
     const address = `http://127.0.0.1:${(origin.address() as AddressInfo).port}`;
     const daemon = await startDaemon(dataDir, [

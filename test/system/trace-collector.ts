@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
+import { freePort } from '../support/ports.ts';
 
 export interface CollectedSpan {
   readonly traceId: string;
@@ -20,7 +21,7 @@ export async function startCollector() {
     if (request.url === '/v1/traces') spans.push(...fields(body, 1).flatMap(spansOf));
     response.end();
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   return { url, spans, close: () => server.close().closeAllConnections() };
 }

@@ -4,6 +4,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { until } from '../../e2e/daemon.ts';
 import { filesIn } from '../../support/files.ts';
+import { freePort } from '../../support/ports.ts';
 import { CHECKOUT, Cluster, type Pop, statusOf } from './cluster.ts';
 import type { Report } from './report.ts';
 import { SECRET, SESSION, TOKEN_LEAKS } from './tokens.ts';
@@ -49,7 +50,7 @@ async function startOrigin() {
       return send(200, { 'cache-control': 's-maxage=31536000', 'set-cookie': 'session=alice' }, SECRET);
     send(200, { 'cache-control': 'private', 'surrogate-control': 'max-age=3600' }, SECRET);
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   return server;
 }
 

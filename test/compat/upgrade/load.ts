@@ -6,6 +6,7 @@ import { Client } from 'undici';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { until } from '../../e2e/daemon.ts';
+import { freePort } from '../../support/ports.ts';
 import { type Cluster, HOST, type Pop } from './cluster.ts';
 
 const NEWS = 12;
@@ -27,7 +28,7 @@ export async function startOrigin() {
     response.setHeader('surrogate-key', url.replaceAll('/', '-'));
     response.end(bodyOf(url, version));
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   return {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
     versions,

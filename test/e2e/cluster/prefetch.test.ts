@@ -4,6 +4,7 @@ import { createServer, type OutgoingHttpHeaders } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { gzipSync } from 'node:zlib';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { freePort } from '../../support/ports.ts';
 import { startCluster } from '../cluster.ts';
 import { type Daemon, http, PROGRAM, scratch, until } from '../daemon.ts';
 
@@ -31,7 +32,7 @@ const stored = (pop: Daemon, prefix: string, count = 1) =>
 
 describe('Prefetching', () => {
   beforeAll(async () => {
-    await once(origin.listen(0, '127.0.0.1'), 'listening');
+    await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
     const url = `http://127.0.0.1:${(origin.address() as AddressInfo).port}`;
     const site = `prefetch = true\n[[sites]]\nid = "off"\nhosts = ["off.test"]\norigin = "${url}"\nprefetch = false\n[[sites]]\nid = "private"\nhosts = ["private.test"]\norigin = "${url}"\nprefetch = true\nprivate = true\naccessKeys = ["k"]`;
     const cluster = await startCluster(directory, 2, { origin: url, site, epoch: '30s', founders: false });

@@ -35,7 +35,10 @@ describe('A standalone PoP', () => {
     async () => {
       const { certificate, key } = selfSigned(scratch(onTestFinished));
       const pair = { cert: readFileSync(certificate), key: readFileSync(key) };
-      const origin = createServer(pair, (_, response) => response.end()).listen(0, '127.0.0.1');
+      const origin = createServer(pair, (_, response) => response.end()).listen(
+        await freePort(),
+        '127.0.0.1',
+      );
       onTestFinished(() => void origin.close());
       await once(origin, 'listening');
       const flags = ['--origin', `https://127.0.0.1:${(origin.address() as AddressInfo).port}`];

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -23,7 +24,7 @@ describe('Signal sources', () => {
       response.setHeader('content-type', 'application/json');
       response.end(JSON.stringify(trends));
     });
-    await new Promise<void>((resolve) => mastodon.listen(0, '127.0.0.1', resolve));
+    await once(mastodon.listen(await freePort(), '127.0.0.1'), 'listening');
     onTestFinished(() => {
       mastodon.closeAllConnections();
       mastodon.close();

@@ -11,12 +11,13 @@ import { DATA_SETS, type DataSet } from '../../bench/data/catalogue.ts';
 import { convertCran } from '../../bench/data/cran.ts';
 import { install, type Target } from '../../bench/data/install.ts';
 import { scratch } from '../../e2e/daemon.ts';
+import { freePort } from '../../support/ports.ts';
 
 const COMMAND = join(import.meta.dirname, '../../bench/data/data.ts');
 const SET: DataSet = { file: 'set.txt.gz', sources: ['a', 'b'], sha256: hash('sha256', '/a/b') };
 
 async function serve(listener: RequestListener): Promise<Target & { server: Server }> {
-  const server = createServer(listener).listen(0, '127.0.0.1');
+  const server = createServer(listener).listen(await freePort(), '127.0.0.1');
   await once(server, 'listening');
   onTestFinished(() => void server.close());
   const mirror = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;

@@ -14,6 +14,7 @@ import { METHODS, type MethodName } from '../../../node/admin/rpc/methods/method
 import { createRpc, type RpcServer } from '../../../node/admin/rpc/server.ts';
 import { runCli } from '../../../node/cli/cli.ts';
 import { MetricsRegistry } from '../../../node/platform/metrics.ts';
+import { freePort } from '../../support/ports.ts';
 import { silentLog } from '../../support/step-clock.ts';
 import { methodsReturning, SAMPLES } from '../admin/rpc/samples.ts';
 
@@ -338,7 +339,7 @@ describe('runCli', () => {
 
 describe('presage process', () => {
   it('names the listening address that is already in use', async () => {
-    const taken = createServer().listen(0, '127.0.0.1');
+    const taken = createServer().listen(await freePort(), '127.0.0.1');
     await once(taken, 'listening');
     const http = `127.0.0.1:${(taken.address() as AddressInfo).port}`;
     const args = [program, 'start', '--data-dir', join(directory, 'taken'), '--http', http, '--dns', 'off'];

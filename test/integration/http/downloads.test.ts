@@ -8,6 +8,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { downloadBytesMaxOf, sliceOf } from '../../../protocol/core/slices.ts';
 import { startEdge } from '../../support/edge-under-test.ts';
 import { MIB } from '../../support/file-origin.ts';
+import { freePort } from '../../support/ports.ts';
 
 const FILE = randomBytes(12 * MIB + 123);
 const FIRST_BYTES = 3 * MIB;
@@ -34,7 +35,7 @@ async function begin(
       response.write(FILE.subarray(0, FIRST_BYTES), () => first(response));
     else response.end(FILE.subarray(start, end));
   });
-  await once(origin.listen(0, '127.0.0.1'), 'listening');
+  await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
   const under = await startEdge({
     origin: `http://127.0.0.1:${(origin.address() as AddressInfo).port}`,
     options: { downloadBytesMax: 64 * MIB },

@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { buffer, text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { realClock, startEdge } from '../../support/edge-under-test.ts';
+import { freePort } from '../../support/ports.ts';
 
 const LARGE = 2 * 1024 * 1024;
 /** Keeps a busy machine from ending the wait for the origin. */
@@ -17,7 +18,9 @@ const counts: RequestListener = async (request, response) => {
 /** `asked` handles requests with Expect. */
 async function begin(asked: RequestListener, clock = patient) {
   const seen: IncomingHttpHeaders[] = [];
-  const origin = createServer(counts).on('checkContinue', asked).listen(0, '127.0.0.1');
+  const origin = createServer(counts)
+    .on('checkContinue', asked)
+    .listen(await freePort(), '127.0.0.1');
   for (const event of ['request', 'checkContinue']) origin.on(event, ({ headers }) => seen.push(headers));
   await once(origin, 'listening');
   const { port } = origin.address() as AddressInfo;

@@ -4,6 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 import type { Part } from '../../../protocol/placement/replica-utility.ts';
 import { startEdge } from '../../support/edge-under-test.ts';
+import { freePort } from '../../support/ports.ts';
 import { StepClock } from '../../support/step-clock.ts';
 
 it('serves the new version of a live playlist once its new segment is stored', async () => {
@@ -12,7 +13,7 @@ it('serves the new version of a live playlist once its new segment is stored', a
   const origin = createServer(({ url }, response) => {
     response.setHeader('cache-control', 'max-age=600').end(url === '/live.m3u8' ? header + segment : 'video');
   });
-  await once(origin.listen(0, '127.0.0.1'), 'listening');
+  await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
   const clock = new StepClock();
   const ordered: Part[] = [];
   const { edge, url, site, demand, close } = await startEdge({

@@ -1,5 +1,7 @@
+import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
+import { freePort } from '../../support/ports.ts';
 
 export interface Seen {
   readonly method: string;
@@ -43,7 +45,7 @@ export async function startOrigin(handler: Handler): Promise<OriginUnderTest> {
     seen.push(entry);
     await origin.handler(request, response, entry);
   });
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   const { port } = server.address() as AddressInfo;
   const origin: OriginUnderTest = {
     url: `http://127.0.0.1:${port}`,

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { readIntoSharedBuffer } from '../../../node/http/messages/shared-buffer.ts';
+import { freePort } from '../../support/ports.ts';
 
 /** Unless `supported`, hides `useUserBuffer` to force the fallback to `data` events. */
 const withSupport = (socket: Socket, supported: boolean): Socket => {
@@ -31,7 +32,7 @@ describe.each([{ supported: true }, { supported: false }])(
           resolve();
         });
       });
-      server.listen(0, '127.0.0.1');
+      server.listen(await freePort(), '127.0.0.1');
       await once(server, 'listening');
       client = connect((server.address() as AddressInfo).port, '127.0.0.1');
       await accepted;

@@ -12,6 +12,7 @@ import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
 import { listenOn } from '../../support/listen.ts';
+import { freePort } from '../../support/ports.ts';
 import { StepClock } from '../../support/step-clock.ts';
 import { ONE } from './certificates.ts';
 
@@ -19,7 +20,7 @@ const ignore = () => undefined;
 
 /** Starts an edge. The test plays the origin: `arrival` returns its next request and response. */
 async function start(setting: Partial<EdgeSetting> = {}) {
-  const origin = createServer().listen(0, '127.0.0.1');
+  const origin = createServer().listen(await freePort(), '127.0.0.1');
   const requests = on(origin, 'request');
   await once(origin, 'listening');
   const under = await startEdge({

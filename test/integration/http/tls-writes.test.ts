@@ -7,10 +7,11 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { keepWritesShort } from '../../../node/http/listeners/short-writes.ts';
 import { encryptsDuringWrite } from '../../../node/http/messages/eager-tls.ts';
 import { WRITE_BYTES, writeBytesOf } from '../../../node/http/messages/write-lengths.ts';
+import { freePort } from '../../support/ports.ts';
 import { ONE } from './certificates.ts';
 
 async function connection() {
-  const server = createServer({ cert: ONE.certificate, key: ONE.key }).listen(0, '127.0.0.1');
+  const server = createServer({ cert: ONE.certificate, key: ONE.key }).listen(await freePort(), '127.0.0.1');
   await once(server, 'listening');
   const { port } = server.address() as AddressInfo;
   const client = connect({ host: '127.0.0.1', port, ca: ONE.certificate, servername: 'one.example' });

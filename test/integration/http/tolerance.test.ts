@@ -5,6 +5,7 @@ import { connect as connectTls } from 'node:tls';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
 import { listenOn } from '../../support/listen.ts';
+import { freePort } from '../../support/ports.ts';
 import { hasLoopbackNetwork } from '../../support/system.ts';
 import { ONE } from './certificates.ts';
 import { rawExchange } from './origin.ts';
@@ -26,7 +27,7 @@ async function start(responses: string[], setting: Partial<EdgeSetting> = {}) {
       if (response.startsWith('HTTP/1.1 101')) socket.removeAllListeners('data').pipe(socket);
     });
   });
-  await once(origin.listen(0, '127.0.0.1'), 'listening');
+  await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
   const under = await startEdge({
     origin: `http://127.0.0.1:${(origin.address() as AddressInfo).port}`,
     ...setting,
@@ -162,7 +163,7 @@ describe('An origin that offers HTTP/2', () => {
         response.writeHead(200, { 'cache-control': 'max-age=600' }).end('ok');
       },
     );
-    await once(origin.listen(0, '127.0.0.1'), 'listening');
+    await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
     vi.stubEnv('NODE_TLS_REJECT_UNAUTHORIZED', '0');
     onTestFinished(() => {
       vi.unstubAllEnvs();

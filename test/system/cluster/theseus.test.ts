@@ -10,6 +10,7 @@ import { expect, it } from 'vitest';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { type Daemon, http, PRESAGE, scratch, startDaemon, until } from '../../e2e/daemon.ts';
+import { freePort } from '../../support/ports.ts';
 import { SEED } from '../../support/seed.ts';
 
 const NAMES = ['a', 'b', 'c'];
@@ -28,7 +29,7 @@ it('a cluster outlives all of its machines, twice', async ({ onTestFinished }) =
   const origin = createServer(({ url = '' }, response) => {
     response.setHeader('cache-control', 'max-age=3600');
     response.end(`${url} ${versions[Number(url.slice(1))]}`);
-  }).listen(0, '127.0.0.1');
+  }).listen(await freePort(), '127.0.0.1');
   await once(origin, 'listening');
   const living = new Map<string, Daemon>();
   let isRunning = true;

@@ -12,6 +12,7 @@ import { mean, sum } from '../../bench/statistics.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { scratch } from '../../e2e/daemon.ts';
 import { bodyOf } from '../../e2e/origin.ts';
+import { freePort } from '../../support/ports.ts';
 import { measuredLayout } from './prediction.ts';
 
 const POPS = 3;
@@ -50,7 +51,7 @@ async function startVideoOrigin() {
     });
     response.end(body.subarray(start));
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   return { server, sent, url: `http://127.0.0.1:${(server.address() as AddressInfo).port}` };
 }
 

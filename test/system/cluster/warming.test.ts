@@ -9,6 +9,7 @@ import { startCluster } from '../../e2e/cluster.ts';
 import { type Daemon, http, scratch, startDaemon, until } from '../../e2e/daemon.ts';
 import { bodyOf } from '../../e2e/origin.ts';
 import { resolve } from '../../e2e/resolver.ts';
+import { freePort } from '../../support/ports.ts';
 import { IS_LONG } from '../../support/programs.ts';
 
 const HOST = 'files.example';
@@ -48,7 +49,7 @@ async function startOrigin() {
     });
     response.end(status === 304 ? undefined : contentOf(path, origin.version, language).subarray(start, end));
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   onTestFinished(() => void server.close().closeAllConnections());
   return Object.assign(origin, { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}` });
 }

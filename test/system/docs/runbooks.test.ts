@@ -7,6 +7,7 @@ import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
 import { http, PRESAGE, scratch, startDaemon, until } from '../../e2e/daemon.ts';
+import { freePort } from '../../support/ports.ts';
 import { scriptOf } from './page.ts';
 
 const root = resolve(import.meta.dirname, '../../..');
@@ -15,7 +16,7 @@ const SECTIONS = ['An origin that is down', 'A full disk'];
 it('runs the runbooks of a standalone PoP as written', async () => {
   const origin = createServer((_request, response) =>
     response.writeHead(200, { 'cache-control': 's-maxage=1' }).end('page'),
-  ).listen(0, '127.0.0.1');
+  ).listen(await freePort(), '127.0.0.1');
   await once(origin, 'listening');
   const [dataDir, file] = [scratch(onTestFinished), join(scratch(onTestFinished), 'presage.toml')];
   const url = `http://127.0.0.1:${(origin.address() as AddressInfo).port}`;

@@ -6,6 +6,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { loadConfig } from '../../../node/config/config.ts';
 import { forEachOf } from '../../../protocol/core/ports/waiting.ts';
 import { http, scratch, startDaemon } from '../../e2e/daemon.ts';
+import { freePort } from '../../support/ports.ts';
 import { FirstRelease, HOST } from './first-release.ts';
 import { FINISHED, killRepeatedly } from './kills.ts';
 
@@ -24,7 +25,7 @@ it('a migration loses no response and no purge, however often it is killed', asy
     const headers = { etag: '"1"', 'cache-control': 'max-age=86400', 'content-length': body?.length ?? 0 };
     response.writeHead(200, headers).end(body);
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   onTestFinished(() => void server.close());
   const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const old = await FirstRelease.create(loadConfig({ flags: { 'data-dir': dataDir, origin } }));

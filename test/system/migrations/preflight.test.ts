@@ -12,6 +12,7 @@ import { MetricsRegistry } from '../../../node/platform/metrics.ts';
 import { pathOf } from '../../compat/releases/fixtures.ts';
 import { scratch } from '../../e2e/daemon.ts';
 import { execute } from '../../support/package.ts';
+import { freePort } from '../../support/ports.ts';
 import { silentLog } from '../../support/step-clock.ts';
 
 const MISSING = 'missing/file';
@@ -47,7 +48,7 @@ describe('A start that fails on the data directory of 429bf85', () => {
 
   beforeAll(async () => {
     await execute('tar', ['--extract', '--file', pathOf('429bf85', 'state.tar.gz'), '--directory', cwd]);
-    await once(tcp.listen(0, '127.0.0.1'), 'listening');
+    await once(tcp.listen(await freePort(), '127.0.0.1'), 'listening');
     port = (tcp.address() as AddressInfo).port;
     await once(udp.bind(port, '127.0.0.1'), 'listening');
   });

@@ -4,13 +4,14 @@ import { type AddressInfo, createServer } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { headerOf } from '../../../../node/http/messages/messages.ts';
+import { freePort } from '../../../support/ports.ts';
 import { Site } from './site.ts';
 
 describe('HTTP/2 without TLS', () => {
   it("decodes nghttp2's Huffman code for every valid byte, while its table overflows", async () => {
     const site = new Site();
     const server = createServer({ noDelay: true }, (socket) => site.fastPath.serve(socket));
-    await once(server.listen(0, '127.0.0.1'), 'listening');
+    await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
     const session = connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
     onTestFinished(() => {
       session.destroy();

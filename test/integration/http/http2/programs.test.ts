@@ -3,6 +3,7 @@ import { connect, constants } from 'node:http2';
 import { type AddressInfo, createServer } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { freePort } from '../../../support/ports.ts';
 import { connectTo } from './fixture.ts';
 import { cancel, DATA, frame, grant, initialWindow, MAX, post, WINDOW_UPDATE } from './raw-client.ts';
 import { Site } from './site.ts';
@@ -12,7 +13,7 @@ const MIB = 2 ** 20;
 async function start() {
   const site = new Site();
   const server = createServer({ noDelay: true }, (socket) => site.fastPath.serve(socket));
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   const session = connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
   onTestFinished(() => {
     session.destroy();

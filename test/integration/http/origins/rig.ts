@@ -12,6 +12,7 @@ import { OriginHealth } from '../../../../node/http/origins/health.ts';
 import { Secrets } from '../../../../node/http/origins/secrets.ts';
 import { http } from '../../../e2e/daemon.ts';
 import { type EdgeSetting, realClock, startEdge } from '../../../support/edge-under-test.ts';
+import { freePort } from '../../../support/ports.ts';
 import { silentLog } from '../../../support/step-clock.ts';
 import { ONE } from '../certificates.ts';
 import { type Handler, type OriginUnderTest, startOrigin } from '../origin.ts';
@@ -28,7 +29,7 @@ export async function server(handler: Handler): Promise<OriginUnderTest & { read
 /** Like `server`, with the certificate `ONE`. Returns its URL. */
 export async function secureServer(listener: RequestListener): Promise<string> {
   const origin = createServer({ cert: ONE.certificate, key: ONE.key }, listener);
-  await once(origin.listen(0, '127.0.0.1'), 'listening');
+  await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
   onTestFinished(() => void origin.close());
   return `https://127.0.0.1:${(origin.address() as AddressInfo).port}`;
 }

@@ -10,6 +10,7 @@ import type { OriginRequest } from '../../../../node/http/origins/origin.ts';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import { type EdgeSetting, realClock } from '../../../support/edge-under-test.ts';
 import { listenOn } from '../../../support/listen.ts';
+import { freePort } from '../../../support/ports.ts';
 import { CountingMetrics, silentLog } from '../../../support/step-clock.ts';
 import { ONE } from '../certificates.ts';
 import { ntlmOrigin, visitor } from './ntlm.ts';
@@ -22,7 +23,7 @@ async function start(toml = '', more: Partial<EdgeSetting> = {}) {
 }
 
 async function urlOf(origin: Server): Promise<string> {
-  await once(origin.listen(0, '127.0.0.1'), 'listening');
+  await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
   onTestFinished(() => void origin.close());
   return `http://127.0.0.1:${(origin.address() as AddressInfo).port}`;
 }

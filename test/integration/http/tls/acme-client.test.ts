@@ -1,3 +1,4 @@
+import { freePort } from '../../../support/ports.ts';
 import 'reflect-metadata';
 import { createPublicKey, generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
@@ -59,7 +60,7 @@ describe.runIf(installed('openssl'))('AcmeClient', () => {
       response.writeHead(status, { 'replay-nonce': 'nonce', ...headers });
       response.end(typeof body === 'string' ? body : JSON.stringify(body));
     });
-    await once(server.listen(0, '127.0.0.1'), 'listening');
+    await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
     base = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
     const system = getCACertificates();
     setDefaultCACertificates([cert]);

@@ -1,4 +1,5 @@
 import { X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { zstdCompressSync } from 'node:zlib';
@@ -6,6 +7,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { createCertificate, fingerprintOf } from '../../../../node/http/transfer/certificate.ts';
 import { PeerConnection } from '../../../../node/http/transfer/connection.ts';
 import type { BlobHash } from '../../../../protocol/core/ids.ts';
+import { freePort } from '../../../support/ports.ts';
 
 const peer = await createCertificate('peer');
 const own = await createCertificate('own');
@@ -32,7 +34,7 @@ async function connectTo(
     });
   });
   open.push(server);
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   const address = { host: '127.0.0.1', port: (server.address() as AddressInfo).port };
   const connection = await PeerConnection.open(address, {
     fingerprint: expected,

@@ -8,6 +8,7 @@ import { codeOf } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
 import { CHUNK_BYTES } from '../../../../protocol/core/ports/blobs.ts';
 import { manifestOf } from '../../../contract/storage/blobs/contract.ts';
+import { freePort } from '../../../support/ports.ts';
 import { introduce, openTransferPop, type TransferPop } from './pop.ts';
 
 const SOURCE = 'source' as PopId;
@@ -35,7 +36,7 @@ async function startSource(first: Buffer, second: Promise<Buffer>): Promise<void
       });
   });
   onTestFinished(() => void server.close());
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   const { port } = server.address() as AddressInfo;
   relay.transfers.admit(SOURCE, { fingerprint, addresses: [`/ip4/127.0.0.1/tcp/${port}`] });
 }

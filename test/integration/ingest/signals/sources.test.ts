@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -16,6 +17,7 @@ import type { Log } from '../../../../protocol/core/ports/log.ts';
 import { seededRandom } from '../../../../protocol/core/ports/random.ts';
 import { Names } from '../../../../protocol/sites/resources.ts';
 import { Sites } from '../../../../protocol/sites/sites.ts';
+import { freePort } from '../../../support/ports.ts';
 import { type WebSocketClient, webSocketServer } from './web-socket-server.ts';
 
 const closing: (() => Promise<unknown> | unknown)[] = [];
@@ -76,7 +78,7 @@ async function sources(config: Partial<Parameters<typeof SignalSources.open>[0]>
 
 async function httpServer(listener: RequestListener): Promise<string> {
   const server = createServer(listener);
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   closing.push(
     () =>
       new Promise<void>((resolve) => {

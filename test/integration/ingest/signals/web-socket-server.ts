@@ -1,7 +1,9 @@
 import { createHash } from 'node:crypto';
+import { once } from 'node:events';
 import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import type { Duplex } from 'node:stream';
+import { freePort } from '../../../support/ports.ts';
 
 export interface WebSocketClient {
   readonly request: IncomingMessage;
@@ -29,7 +31,7 @@ export async function webSocketServer(connected: (client: WebSocketClient) => vo
     });
     connected({ request, send: (text) => void socket.write(frame(text)), cut: () => socket.destroy() });
   });
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   return {
     url: `ws://127.0.0.1:${(server.address() as AddressInfo).port}/subscribe`,
     async close() {

@@ -3,6 +3,7 @@ import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { openTransport } from '../../../../node/p2p/operator/transport.ts';
 import { popIdOf } from '../../../../protocol/cluster/membership/pop-key.ts';
+import { freePort } from '../../../support/ports.ts';
 import { RAW_PROTOCOLS } from '../../../support/raw-messages.ts';
 import { createOperator, newKey, startPop } from './cluster.ts';
 
@@ -10,7 +11,7 @@ import { createOperator, newKey, startPop } from './cluster.ts';
 async function mutePeer() {
   const sockets: Socket[] = [];
   const server = createServer((socket) => void sockets.push(socket.on('error', () => undefined).resume()));
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   const { port } = server.address() as AddressInfo;
   onTestFinished(() => {
     for (const socket of sockets) socket.destroy();

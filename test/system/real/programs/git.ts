@@ -19,7 +19,7 @@ async function startBatchApi(stage: Stage, url: string): Promise<number> {
     }));
     response.setHeader('content-type', 'application/vnd.git-lfs+json').end(JSON.stringify({ objects }));
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   stage.defer(() => server.close());
   return (server.address() as AddressInfo).port;
 }

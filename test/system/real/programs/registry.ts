@@ -58,7 +58,7 @@ export async function startTokenService(stage: Stage, login: string): Promise<ob
     });
     response.end(JSON.stringify({ token: `${text}.${signature.toString('base64url')}`, expires_in: 300 }));
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  await once(server.listen(await freePort(), '127.0.0.1'), 'listening');
   stage.defer(() => server.close());
   const realm = `http://127.0.0.1:${(server.address() as AddressInfo).port}/token`;
   return { token: { realm, service: 'registry', issuer: 'tokens', rootcertbundle: certificate } };
