@@ -33,7 +33,8 @@ import { writeCertificate } from '../http/transfer/certificate.ts';
 import { demandClock, systemClock } from '../platform/clock.ts';
 import { bundledGeoip, openGeoip } from '../platform/geoip.ts';
 import { linkUse } from '../platform/link.ts';
-import { MemoryMonitor } from '../platform/memory.ts';
+import { realMachine } from '../platform/machine.ts';
+import type { MemoryMonitor } from '../platform/memory.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { VERSION } from '../platform/version.ts';
 import type { BlobPlace } from '../storage/blobs/chunk-file.ts';
@@ -330,7 +331,7 @@ async function openPlatform(
     bundledCountries: bundledGeoip(),
     ...(identity.membership && { probes: networkProbes(health, proxy) }),
     linkUse,
-    memory: new MemoryMonitor(config.memory.total, { clock, metrics }),
+    ...realMachine(config.memory.total, { clock, metrics }),
     connect: (known, operator) =>
       connect(explained, identity, known, operator, operatorHandler, files.place, {
         log,
@@ -342,8 +343,6 @@ async function openPlatform(
     certificateAuthority: (deps) => acmeAuthority(config, { ...deps, proxy }),
     neuralNetwork: () => trainer.parameters,
     utilization: eventLoopUtilization(),
-    // The tick lets it follow whatever else this turn schedules, such as a response for an HTTP thread.
-    yieldTurn: () => new Promise((resolve) => process.nextTick(setImmediate, resolve)),
   };
 }
 

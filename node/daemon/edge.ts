@@ -23,6 +23,7 @@ import type { ClusterFronts } from '../http/front/cluster-fronts.ts';
 import { IndexUses } from '../http/watching/uses.ts';
 import type { Puller } from '../p2p/replication/puller.ts';
 import { addressBytes } from '../platform/address.ts';
+import type { Machine } from '../platform/machine.ts';
 import { Markers } from '../storage/markers.ts';
 import type { PopBase } from './pop-base.ts';
 
@@ -51,14 +52,14 @@ export function createEdge(
     readonly fronts: ClusterFronts;
     readonly puller: Puller;
     readonly writes: ClientWrites;
-    readonly platform: Pick<EdgeDependencies, 'origin' | 'memory'> & { yieldTurn(): Promise<void> };
+    readonly platform: Pick<EdgeDependencies, 'origin'> & Machine;
     actors(): Actors;
   },
   world: World,
 ): Edge {
   const { clock, demand, random, log, metrics } = world;
   const { store, sites, names, operator, geography, peers, puller, audience } = pop;
-  const { origin, memory, yieldTurn } = pop.platform;
+  const { origin, memory, files, yieldTurn } = pop.platform;
   const { replicas: index, blobs } = store;
   const { fetchTimes, streams } = pop;
   const { purges } = store;
@@ -91,7 +92,9 @@ export function createEdge(
     metrics,
     fetchTimes,
     yieldTurn,
-    ...(memory && { memory }),
+    memory,
+    files,
+    random,
     site: (host) => sites.ofHost(host),
     leaseIssuer: pop.fronts.own,
     written: (changes) => pop.writes.written(changes),

@@ -64,7 +64,7 @@ import { Census } from '../p2p/network/census.ts';
 import { incompatibilityOf } from '../p2p/network/incompatibility.ts';
 import type { Network } from '../p2p/network/network.ts';
 import type { Puller } from '../p2p/replication/puller.ts';
-import type { Memory } from '../platform/memory.ts';
+import type { Machine } from '../platform/machine.ts';
 import { KnownPeers } from '../storage/known-peers.ts';
 import {
   ACCURACY,
@@ -98,13 +98,11 @@ import { openWatching } from './watching.ts';
  * The I/O of a PoP. The daemon provides libp2p, LevelDB, files, threads and sockets. The simulator
  * provides virtual ones, and runs the same code otherwise.
  */
-export interface Platform extends StoreFiles, RoutingMachine {
+export interface Platform extends StoreFiles, RoutingMachine, Machine {
   readonly database: Database;
   readonly origin: OriginClient;
   /** See `RehearsalDeps.openOrigin`. */
   openOrigin(): OriginClient;
-  /** If absent, no load is shed. */
-  readonly memory?: Memory;
   readonly countries: CountryLookup | undefined;
   readonly bundledCountries?: CountryLookup;
   /** Joins the network. Returns undefined for a standalone PoP. */
@@ -117,8 +115,6 @@ export interface Platform extends StoreFiles, RoutingMachine {
   neuralNetwork(): Float64Array | undefined;
   /** Share of time, 0 … 1, that this PoP has been busy since the last call. */
   utilization(): number;
-  /** Yields to the event loop. */
-  yieldTurn(): Promise<void>;
 }
 
 type PopConnection = Network & { readonly transfers: Transfers };

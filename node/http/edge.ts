@@ -97,7 +97,7 @@ export class Edge {
   constructor(settings: EdgeSettings, deps: EdgeDependencies) {
     const context = new EdgeContext({ ...EDGE_DEFAULTS, ...settings }, deps);
     const { options, via, pop } = context;
-    const { clock, metrics, memory } = deps;
+    const { clock, metrics, memory, files } = deps;
     const clients = new Clients(
       deps.regionOf,
       options.trusted,
@@ -185,7 +185,8 @@ export class Edge {
       clock,
       metrics,
       memory,
-      memoryBytes: memory?.limit.max,
+      files,
+      memoryBytes: memory.limit.max,
       isFront: (address) => clients.isFront(address),
       receive: (head, socket) => receive(parts, head, socket),
       handle: this.handle,

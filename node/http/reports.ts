@@ -53,7 +53,7 @@ export class Reports {
     this.#context = context;
     this.#ahead = ahead;
     this.seen = new SeenRequests(!context.options.hidesAddresses);
-    this.#tap = new RequestTap(this.seen, context.deps.clock);
+    this.#tap = new RequestTap(this.seen, context.deps.clock, () => context.deps.random.float());
     this.witness = new SiteObserver(context.deps.clock);
   }
 

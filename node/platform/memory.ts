@@ -60,6 +60,32 @@ export interface Memory {
   onShort(shed: (lack: Lack) => void): void;
 }
 
+/** What the system and V8 tell about the memory of a process, and their ways to free some. */
+export interface ProcessMemory {
+  /** Returns the memory of the container or the machine. */
+  machineBytes(): number;
+  /** Returns bytes: those that are resident, and the use and the limit of this thread's heap. */
+  measure(): { readonly resident: number; readonly heap: number; readonly heapMax: number };
+  /** Frees the buffers that wait for their next use. */
+  freeIdle(): void;
+  collectGarbage(): void;
+  /** Returns free memory to the operating system. */
+  trim(): void;
+}
+
+const OWN_MEMORY: ProcessMemory = {
+  machineBytes,
+  measure() {
+    const { used_heap_size: heap, heap_size_limit: heapMax } = getHeapStatistics();
+    return { resident: residentBytes() ?? heap, heap, heapMax };
+  },
+  freeIdle,
+  collectGarbage,
+  trim() {
+    if (isMainThread) void trimAllocator();
+  },
+};
+
 /** Compares resident memory with `memory.total`, and the heap of its thread with the limit of V8. Each HTTP thread has one. */
 export class MemoryMonitor implements Memory {
   spareBytes = 0;
@@ -67,6 +93,7 @@ export class MemoryMonitor implements Memory {
   readonly limit: Limit;
   readonly #countPause: () => void;
   readonly #clock: World['clock'];
+  readonly #process: ProcessMemory;
   #collected = { resident: 0, at: 0, tookMs: 0 };
   readonly #rate = new TokenBucket({ perSecond: DOWNLOAD_RATE.least, burst: 0 }, 0);
   #trimmed = { at: 0, lowest: 0 };
@@ -78,9 +105,13 @@ export class MemoryMonitor implements Memory {
   #cancel: (() => void) | undefined;
 
   /** Without `totalBytes`, the limit is the memory of the container or the machine. */
-  constructor(totalBytes: number | undefined, { clock, metrics }: Pick<World, 'clock' | 'metrics'>) {
-    const max = totalBytes ?? machineBytes();
-    const limit = declareLimit(metrics, 'memory.total', { max, used: () => process.memoryUsage.rss() });
+  constructor(
+    totalBytes: number | undefined,
+    { clock, metrics }: Pick<World, 'clock' | 'metrics'>,
+    measured = OWN_MEMORY,
+  ) {
+    const max = totalBytes ?? measured.machineBytes();
+    const limit = declareLimit(metrics, 'memory.total', { max, used: () => measured.measure().resident });
     const reject = () => {
       this.#hasShed = true;
       limit.reject();
@@ -88,6 +119,7 @@ export class MemoryMonitor implements Memory {
     this.#countPause = limit.reject;
     this.limit = { ...limit, reject };
     this.#clock = clock;
+    this.#process = measured;
     this.#sample();
   }
 
@@ -123,9 +155,9 @@ export class MemoryMonitor implements Memory {
     const resident = this.#measure();
     const delayMs = Math.min(SAMPLE.mostMs, Math.max(SAMPLE.leastMs, this.spareBytes / SAMPLE.bytesPerMs));
     this.#cancel = this.#clock.after(untilTick(this.#clock, delayMs), () => this.#sample());
-    if (isMainThread) this.#trimIfDue(this.#clock.monotonic(), resident);
+    this.#trimIfDue(this.#clock.monotonic(), resident);
     // Free what nothing uses first, so that no client waits or loses its connection for that.
-    if (this.spareBytes <= 0) freeIdle();
+    if (this.spareBytes <= 0) this.#process.freeIdle();
     this.#collectIfDue(resident);
     if (this.spareBytes <= 0) this.#shed();
   }
@@ -142,7 +174,7 @@ export class MemoryMonitor implements Memory {
     const isShort = this.spareBytes <= 0 || this.#hasShed;
     if (!isShort || startedAt < nextAt + (hasGrown ? 0 : RETRY_MS)) return;
     // V8 does not know the limit, and would keep garbage for much longer.
-    collectGarbage();
+    this.#process.collectGarbage();
     this.#hasShed = false;
     const tookMs = this.#clock.monotonic() - startedAt;
     this.#collected = { resident: this.#measure(), at: startedAt, tookMs };
@@ -155,13 +187,12 @@ export class MemoryMonitor implements Memory {
       this.spareBytes < reserveOf(this.limit.max) || resident > last.lowest + TRIM_GROWTH_BYTES;
     if (now < last.at + TRIM_MS[isUrgent ? 'urgent' : 'usual']) return;
     this.#trimmed = { at: now, lowest: resident };
-    void trimAllocator();
+    this.#process.trim();
   }
 
   /** Updates the state, and returns the resident bytes. */
   #measure(): number {
-    const { used_heap_size: heap, heap_size_limit: heapMax } = getHeapStatistics();
-    const resident = residentBytes() ?? heap;
+    const { resident, heap, heapMax } = this.#process.measure();
     const { max } = this.limit;
     const below = (share: number) =>
       Math.min(

@@ -10,25 +10,48 @@ const RESERVED_SHARE = 1 / 4;
 /** Multiples of that reserve. Streams stop first, or they would leave no file for the connections of other clients. */
 const RESERVES = { usual: 1, stream: 1.5 };
 
-let limit: number | undefined;
+/** The file descriptors of a process. */
+export interface Descriptors {
+  /** Returns `undefined` if there is no known limit. */
+  limit(): number | undefined;
+  /** Returns how many are in use below the first free one, or infinity if none is free. */
+  used(): number;
+}
 
-/**
- * Whether only the descriptors are left that are kept for the store, the peers and short requests. Counts that as a
- * rejection. The system gives out the lowest free number, so one file shows it.
- */
-export function lacksFiles(metrics: Metrics, use: keyof typeof RESERVES = 'usual'): boolean {
-  limit ??= openFilesLimit() ?? Number.POSITIVE_INFINITY;
-  const firstReserved = limit - RESERVES[use] * Math.min(OTHER_FILES, RESERVED_SHARE * limit);
-  let isLacking: boolean;
-  try {
-    const lowest = openSync('/dev/null', 'r');
-    closeSync(lowest);
-    isLacking = lowest >= firstReserved;
-  } catch (error) {
-    isLacking = /^E[MN]FILE$/.test(String((error as NodeJS.ErrnoException).code));
+const OWN_DESCRIPTORS: Descriptors = {
+  limit: openFilesLimit,
+  // The system gives out the lowest free number, so one file shows it.
+  used() {
+    try {
+      const lowest = openSync('/dev/null', 'r');
+      closeSync(lowest);
+      return lowest;
+    } catch (error) {
+      return /^E[MN]FILE$/.test(String((error as NodeJS.ErrnoException).code)) ? Number.POSITIVE_INFINITY : 0;
+    }
+  },
+};
+
+/** Keeps a reserve of descriptors for the store, the peers and short requests. */
+export class OpenFiles {
+  readonly limit: number | undefined;
+  readonly #metrics: Metrics;
+  readonly #descriptors: Descriptors;
+
+  constructor(metrics: Metrics, descriptors = OWN_DESCRIPTORS) {
+    this.limit = descriptors.limit();
+    this.#metrics = metrics;
+    this.#descriptors = descriptors;
   }
-  if (isLacking) metrics.count('limit_rejected_total', { limit: 'process.files' });
-  return isLacking;
+
+  /** Whether only the reserve is left. Counts that as a rejection. */
+  areShort(use: keyof typeof RESERVES = 'usual'): boolean {
+    const { limit = Number.POSITIVE_INFINITY } = this;
+    const firstReserved = limit - RESERVES[use] * Math.min(OTHER_FILES, RESERVED_SHARE * limit);
+    const isLacking = this.#descriptors.used() >= firstReserved;
+    if (isLacking) this.#metrics.count('limit_rejected_total', { limit: 'process.files' });
+    return isLacking;
+  }
 }
 
 /** Returns the problem and its remedy if a limit of open files is too low for `http.connections`. */

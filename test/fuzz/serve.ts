@@ -5,9 +5,11 @@ import type { Site } from '../../protocol/cluster/charter/charter.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { key16Of, type RegionId, type ResourceKey, type SiteId } from '../../protocol/core/ids.ts';
 import type { Blobs } from '../../protocol/core/ports/blobs.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
 import { FetchTimes } from '../../protocol/placement/fetch-times.ts';
 import { START } from '../property/consensus/decision/cluster.ts';
+import { ampleMachine } from '../support/memory.ts';
 import { MemoryIndex } from '../support/memory-index.ts';
 import { CountingMetrics, StepClock, silentLog } from '../support/step-clock.ts';
 import { virtualMarkers } from '../support/virtual-markers.ts';
@@ -35,6 +37,8 @@ const metrics = new CountingMetrics();
 const edge = new Edge(
   { name: 'pop', maxObjectBytes: 1_000, staleIfErrorSeconds: 3600 },
   {
+    ...ampleMachine(),
+    random: seededRandom(1),
     index,
     metrics,
     clock: new StepClock(),

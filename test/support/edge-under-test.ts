@@ -7,6 +7,7 @@ import type { ServedRequest } from '../../node/http/cache/observation.ts';
 import { Edge } from '../../node/http/edge.ts';
 import { createOrigin, type OriginDeps } from '../../node/http/origins/client.ts';
 import type { OriginOptions } from '../../node/http/origins/options.ts';
+import { realMachine } from '../../node/platform/machine.ts';
 import type { Site } from '../../protocol/cluster/charter/charter.ts';
 import type { RegionId, SiteId } from '../../protocol/core/ids.ts';
 import type { Blobs } from '../../protocol/core/ports/blobs.ts';
@@ -110,10 +111,13 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
     metrics,
     ...setting.originDeps,
   });
+  const machine = realMachine(undefined, { clock: realClock, metrics });
   const edge = new Edge(
     // Downloads are sliced from 8 MiB on, so that tests of slices need no larger files.
     { name: 'pop-1', maxObjectBytes, downloadBytesMax: 0, staleIfErrorSeconds: 3600, ...setting.options },
     {
+      ...machine,
+      random: seededRandom(1),
       index,
       blobs,
       site: (host) => (site.hosts.includes('*') || site.hosts.includes(host) ? site : undefined),
@@ -155,6 +159,7 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
     site,
     close: async () => {
       await edge.close();
+      machine.memory.close();
       await origin.close();
       await blobs.close();
       // A slice may still be written after its client has left.

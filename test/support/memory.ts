@@ -1,4 +1,6 @@
 import type { Lack, Memory } from '../../node/platform/memory.ts';
+import { OpenFiles } from '../../node/platform/open-files.ts';
+import { CountingMetrics } from './step-clock.ts';
 
 const GIB = 2 ** 30;
 
@@ -34,3 +36,10 @@ export class SetMemory implements Memory {
     this.#sheds.push(shed);
   }
 }
+
+/** A machine on which nothing runs out unless a test says so, and whose turns take no time. */
+export const ampleMachine = () => ({
+  memory: new SetMemory(),
+  files: new OpenFiles(new CountingMetrics(), { limit: () => undefined, used: () => 0 }),
+  yieldTurn: () => Promise.resolve(),
+});

@@ -2,7 +2,7 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { Gate, type Kind } from '../../platform/gate.ts';
-import { lacksFiles } from '../../platform/open-files.ts';
+import type { Machine } from '../../platform/machine.ts';
 import type { Signal } from '../messages/cancellation.ts';
 import { SAFE_METHODS } from '../messages/messages.ts';
 import { Turns } from './turns.ts';
@@ -37,30 +37,29 @@ export const FLOODED = new PresageError('HTTP_OVERLOADED', 'the request has wait
 
 export const kindOf = (method = ''): Kind => (SAFE_METHODS.has(method) ? 'read' : 'write');
 
-export type FetchQueueDeps = Pick<World, 'clock' | 'metrics'> & { readonly yieldTurn?: () => Promise<void> };
+export type FetchQueueDeps = Pick<World, 'clock' | 'metrics'> & Pick<Machine, 'files' | 'yieldTurn'>;
 
 export class FetchQueue {
   /** The length of the main thread's queue. */
   length: Int32Array = new Int32Array(1);
   readonly limit: Limit;
   readonly #clock: World['clock'];
-  readonly #turns: Turns | undefined;
+  readonly #turns: Turns;
   readonly #gate: Gate;
   /** Start of the last fetch, monotonic ms. */
   #begunAt = Number.NEGATIVE_INFINITY;
 
-  /** `hasMemory` tells whether a further read fits while this many wait. Without `yieldTurn`, only that and open files make one wait. */
-  constructor({ clock, metrics, yieldTurn }: FetchQueueDeps, hasMemory: (waiting: number) => boolean) {
-    const turns = yieldTurn && new Turns(clock, yieldTurn, TURN_FETCHES);
+  /** `hasMemory` tells whether a further read fits while this many wait. */
+  constructor({ clock, metrics, files, yieldTurn }: FetchQueueDeps, hasMemory: (waiting: number) => boolean) {
+    const turns = new Turns(clock, yieldTurn, TURN_FETCHES);
     this.#clock = clock;
     this.#turns = turns;
     this.limit = declareLimit(metrics, 'http.fetches', { max: PATIENCE_MS.flood });
     // While open files run short, begin one fetch per `SPARING_MS`. A burst would use up their reserve.
-    const hasFile = () => clock.monotonic() - this.#begunAt >= SPARING_MS || !lacksFiles(metrics);
+    const hasFile = () => clock.monotonic() - this.#begunAt >= SPARING_MS || !files.areShort();
     this.#gate = new Gate(clock, {
-      isOpen: (kind) =>
-        (turns?.hasCredit ?? true) && (kind === 'write' || hasMemory(this.#gate.size)) && hasFile(),
-      reopens: () => turns?.take(0),
+      isOpen: (kind) => turns.hasCredit && (kind === 'write' || hasMemory(this.#gate.size)) && hasFile(),
+      reopens: () => turns.take(0),
     });
   }
 
@@ -104,6 +103,6 @@ export class FetchQueue {
 
   #begin(): Promise<void> | undefined {
     this.#begunAt = this.#clock.monotonic();
-    return this.#turns?.take(1);
+    return this.#turns.take(1);
   }
 }

@@ -7,7 +7,7 @@ import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.t
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { Gate, type Kind } from '../../platform/gate.ts';
-import type { Memory } from '../../platform/memory.ts';
+import type { Machine } from '../../platform/machine.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';
 import type { Client } from './client.ts';
@@ -105,7 +105,7 @@ const OWN_QUOTAS: SharedQuotas = {
 };
 
 type RateName = 'misses' | 'bandwidth';
-export type QuotaDeps = FetchQueueDeps & { readonly memory?: Memory };
+export type QuotaDeps = FetchQueueDeps & Machine;
 
 /** Limits the requests that cannot be served from memory, for each client network. */
 export class Quotas {
@@ -117,7 +117,7 @@ export class Quotas {
   readonly #inFlight = new Map<string, number>();
   readonly #buckets = new BoundedMap<string, Readonly<Record<RateName | 'starts', Bucket>>>(NETWORKS_MAX);
   readonly #startsPerSecond: number;
-  readonly #turns: Turns | undefined;
+  readonly #turns: Turns;
   /** For the requests of clients with quotas, and for the others. */
   readonly #gates: Readonly<Record<'limited' | 'exempt', Gate>>;
   #shared = OWN_QUOTAS;
@@ -134,8 +134,8 @@ export class Quotas {
       });
     this.#deps = deps;
     this.ofRules = new RuleLimits(clock);
-    this.#turns = deps.yieldTurn && new Turns(clock, deps.yieldTurn, TURN_BYTES);
-    const isExhausted = () => deps.memory?.isExhausted === true;
+    this.#turns = new Turns(clock, deps.yieldTurn, TURN_BYTES);
+    const isExhausted = () => deps.memory.isExhausted;
     // Check memory again before each fetch, because a burst is admitted before it allocates any.
     this.fetches = new FetchQueue(
       deps,
@@ -170,7 +170,7 @@ export class Quotas {
 
   /** Whether clients wait for the processor or for memory, so that background work should make way. */
   get isStrained(): boolean {
-    return this.fetches.waiting >= QUEUED_MAX / 2 || this.#deps.memory?.isExhausted === true;
+    return this.fetches.waiting >= QUEUED_MAX / 2 || this.#deps.memory.isExhausted;
   }
 
   /** Starts a request, or lets it wait. Throws `HTTP_LIMITED`. */
@@ -200,11 +200,11 @@ export class Quotas {
       received: (bytes, isShared) => {
         receivedBytes += bytes;
         const isLarge = receivedBytes > SMALL_BYTES;
-        const pause = isLarge ? this.#deps.memory?.received(bytes, receivedBytes <= CHUNK_BYTES) : undefined;
+        const pause = isLarge ? this.#deps.memory.received(bytes, receivedBytes <= CHUNK_BYTES) : undefined;
         if (isExempt) return pause;
         const delay = isShared ? undefined : this.#spend(network, 'bandwidth', bytes, signal);
         if (!isLarge) return delay;
-        const turn = () => this.#turns?.take(bytes);
+        const turn = () => this.#turns.take(bytes);
         return pause || delay ? Promise.all([pause, delay]).then(turn) : turn();
       },
       abandon: () => signal.abort(ABANDONED),
@@ -220,7 +220,7 @@ export class Quotas {
     const { clock, memory } = this.#deps;
     const wanted = this.#inFlightOf(network) + 1;
     if (wanted > originConnections / 4) return false;
-    if (memory && memory.spareBytes <= 0) return false;
+    if (memory.spareBytes <= 0) return false;
     if (isExempt) return true;
     const now = clock.monotonic();
     return (
@@ -249,7 +249,7 @@ export class Quotas {
   ): Promise<void> {
     const { requests } = this.#limits;
     const isAtQuota = !isExempt && this.#inFlightOf(network) >= requests.max;
-    (isAtQuota ? requests : this.#deps.memory?.limit)?.reject();
+    (isAtQuota ? requests : this.#deps.memory.limit).reject();
     if (isAtQuota && requests.max < DEFAULT_QUOTAS.requests) throw CROWDED;
     return new Promise((resolve, reject) => {
       const leave = gate.wait({

@@ -1,7 +1,6 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { declareLimit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
-import { openFilesLimit } from '../../config/files-limit.ts';
-import { lacksFiles } from '../../platform/open-files.ts';
+import type { OpenFiles } from '../../platform/open-files.ts';
 import type { Signal } from '../messages/cancellation.ts';
 
 export type StreamKind = 'tunnels' | 'events' | 'grpc' | 'uploads';
@@ -16,16 +15,18 @@ export interface ProxiedStream {
 /** Counts the exchanges that bypass the cache, and may last for any time. Each keeps a connection to its origin. */
 export class ProxiedStreams {
   readonly #metrics: Metrics;
+  readonly #files: OpenFiles;
   readonly #kinds: Readonly<Record<StreamKind, Set<ProxiedStream>>>;
 
-  constructor(metrics: Metrics) {
-    const max = openFilesLimit() ?? 0;
+  constructor({ metrics, files }: { readonly metrics: Metrics; readonly files: OpenFiles }) {
+    const max = files.limit ?? 0;
     const counted = (kind: StreamKind) => {
       const open = new Set<ProxiedStream>();
       declareLimit(metrics, `http.${kind}`, { max, used: () => open.size });
       return open;
     };
     this.#metrics = metrics;
+    this.#files = files;
     this.#kinds = {
       tunnels: counted('tunnels'),
       events: counted('events'),
@@ -39,7 +40,7 @@ export class ProxiedStreams {
     const open = this.#kinds[kind];
     signal?.throwIfAborted();
     // Exempt uploads: writes are refused last, and they queue for the origin, so they cannot use up the open files.
-    if (kind !== 'uploads' && lacksFiles(this.#metrics, 'stream'))
+    if (kind !== 'uploads' && this.#files.areShort('stream'))
       throw new PresageError('HTTP_OVERLOADED', 'the limit of open files is reached');
     const stream: ProxiedStream = {
       count: (direction, bytes) => this.#metrics.count('http_stream_bytes_total', { kind, direction }, bytes),

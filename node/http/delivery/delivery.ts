@@ -29,7 +29,7 @@ import { refusalReply } from './errors.ts';
 import { headOf, type PopNames, type Recipient } from './head.ts';
 import { narrowed } from './narrowing.ts';
 import { withRemovedParameters } from './redirected-query.ts';
-import { drained, paused, writeExtent } from './writing.ts';
+import { drained, type Patience, paused, writeExtent } from './writing.ts';
 
 /** Maximum size of a body that is sent in one write, bytes. Sending larger ones in pieces detects stalled clients. */
 const WHOLE_MAX = PIECE_BYTES;
@@ -74,8 +74,8 @@ export class Delivery {
     this.#deps = deps;
   }
 
-  get clientTimeoutMs(): number {
-    return this.#deps.clientTimeoutMs;
+  get patience(): Patience {
+    return this.#deps;
   }
 
   /**
@@ -138,7 +138,7 @@ export class Delivery {
   }
 
   async #sendExtent(extent: Extent, response: HttpResponse, sent: Sending): Promise<Sent | Unsent> {
-    const { bytes, failure } = await writeExtent(response, extent, this.#deps.clientTimeoutMs, true);
+    const { bytes, failure } = await writeExtent(response, extent, this.#deps, true);
     sent.bytes = bytes;
     if (failure) return this.#cut(response, sent, failure);
     sent.isComplete = bytes === extent.length;
@@ -195,7 +195,7 @@ export class Delivery {
     isPaced: boolean,
     limits: LimitTicket | undefined,
   ): Promise<void> {
-    const { clock, uplink, clientTimeoutMs } = this.#deps;
+    const { clock, uplink } = this.#deps;
     for (let at = 0; at < piece.length && !response.destroyed; ) {
       const most = Math.min(isPaced ? uplink.partBytes : piece.length, limits?.partBytes ?? piece.length);
       const part = at === 0 && most >= piece.length ? piece : piece.subarray(at, at + most);
@@ -209,14 +209,14 @@ export class Delivery {
       // Count before the write, or the client's next request could overtake the count in another thread.
       limits?.sent(part.length);
       if (part instanceof Extent) {
-        const { bytes, failure } = await writeExtent(response, part, clientTimeoutMs);
+        const { bytes, failure } = await writeExtent(response, part, this.#deps);
         sent.bytes += bytes;
         if (bytes < part.length) limits?.sent(bytes - part.length);
         if (failure) throw failure;
         if (bytes < part.length) response.destroy();
       } else {
         sent.bytes += part.length;
-        if (!response.write(part)) await drained(response, clientTimeoutMs);
+        if (!response.write(part)) await drained(response, this.#deps);
       }
     }
   }

@@ -40,7 +40,7 @@ const keyOf = ({ content, headers }: Replica, form: Form): string =>
 
 export interface EncodingsDeps {
   readonly metrics: Metrics;
-  readonly memory?: Memory | undefined;
+  readonly memory: Memory;
   /** In an HTTP thread, its part of the memory for compressed bodies. */
   readonly keptBytes?: number;
 }
@@ -64,10 +64,7 @@ export class Encodings {
 
   constructor(deps: EncodingsDeps) {
     const { metrics, memory } = deps;
-    const maxSize = Math.min(
-      KEPT.most,
-      deps.keptBytes ?? Math.ceil(KEPT.share * (memory?.limit.max ?? Number.POSITIVE_INFINITY)),
-    );
+    const maxSize = Math.min(KEPT.most, deps.keptBytes ?? Math.ceil(KEPT.share * memory.limit.max));
     const kept = declareLimit(metrics, 'compression.memory', {
       max: maxSize,
       used: () => this.#kept.calculatedSize,
@@ -139,7 +136,7 @@ export class Encodings {
   }
 
   get #lacksMemory(): boolean {
-    return (this.#deps.memory?.spareBytes ?? 1) <= 0;
+    return this.#deps.memory.spareBytes <= 0;
   }
 
   #make(original: Original, form: Coding, key: string): Promise<Uint8Array> {

@@ -4,6 +4,13 @@ import type { Extent } from '../../../protocol/core/ports/extents.ts';
 import type { HttpResponse } from '../messages/messages.ts';
 import { Transit } from '../messages/transit.ts';
 
+/** The time that a client may take for a piece. */
+export interface Patience {
+  readonly clock: Clock;
+  /** Real ms. */
+  readonly clientTimeoutMs: number;
+}
+
 /** The part of an extent that a connection has taken. If that is not all, the response must be aborted. */
 export interface Taken {
   readonly bytes: number;
@@ -12,18 +19,18 @@ export interface Taken {
 }
 
 /**
- * Writes an extent of a response. Aborts the response if the client takes longer than `timeoutMs` for a piece. `isLast`
+ * Writes an extent of a response. Aborts the response if the client takes too long for a piece. `isLast`
  * promises that neither bytes nor trailers follow.
  */
 export function writeExtent(
   response: HttpResponse,
   extent: Extent,
-  timeoutMs: number,
+  patience: Patience,
   isLast = false,
 ): Promise<Taken> {
-  if (!response.takesExtents) return writeCopies(response, extent, timeoutMs);
+  if (!response.takesExtents) return writeCopies(response, extent, patience);
   const result = Promise.withResolvers<Taken>();
-  let late: NodeJS.Timeout | undefined;
+  let late: Deadline | undefined;
   let due = PIECE_BYTES;
   const transit = new Transit(extent, {
     progressed({ taken }) {
@@ -32,38 +39,48 @@ export function writeExtent(
       late?.refresh();
     },
     ended({ taken: bytes }, failure) {
-      clearTimeout(late);
+      late?.cancel();
       result.resolve({ bytes, failure });
     },
   });
   response.writeExtent?.(transit, isLast);
-  if (!transit.isEnded && !response.isRelayed) late = deadlineOf(response, timeoutMs);
+  if (!transit.isEnded && !response.isRelayed) late = deadlineOf(response, patience);
   return result.promise;
 }
 
-/**
- * Aborts a response unless the timer is cleared or refreshed. A client that has read a piece of other responses on the same
- * connection is not late: on a slow link, the images of a page wait long for their turns.
- */
-function deadlineOf(response: HttpResponse, timeoutMs: number): NodeJS.Timeout {
-  let before = response.connectionBytes ?? 0;
-  const timer = setTimeout(() => {
-    const { connectionBytes = 0 } = response;
-    if (connectionBytes - before < PIECE_BYTES) return response.destroy();
-    before = connectionBytes;
-    timer.refresh();
-  }, timeoutMs);
-  return timer;
+interface Deadline {
+  refresh(): void;
+  cancel(): void;
 }
 
-async function writeCopies(response: HttpResponse, extent: Extent, timeoutMs: number): Promise<Taken> {
+/**
+ * Aborts a response unless the deadline is cancelled or refreshed. A client that has read a piece of other responses on the same
+ * connection is not late: on a slow link, the images of a page wait long for their turns.
+ */
+function deadlineOf(response: HttpResponse, { clock, clientTimeoutMs }: Patience): Deadline {
+  let before = response.connectionBytes ?? 0;
+  const expire = (): void => {
+    const { connectionBytes = 0 } = response;
+    if (connectionBytes - before < PIECE_BYTES) return void response.destroy();
+    before = connectionBytes;
+    refresh();
+  };
+  let cancel = clock.after(clientTimeoutMs, expire);
+  const refresh = (): void => {
+    cancel();
+    cancel = clock.after(clientTimeoutMs, expire);
+  };
+  return { refresh, cancel: () => cancel() };
+}
+
+async function writeCopies(response: HttpResponse, extent: Extent, patience: Patience): Promise<Taken> {
   let bytes = 0;
   extent.file.hold();
   try {
     for await (const piece of extent.bytes()) {
       if (response.destroyed) break;
       bytes += piece.length;
-      if (!response.write(piece)) await drained(response, timeoutMs);
+      if (!response.write(piece)) await drained(response, patience);
     }
     return { bytes };
   } catch (failure) {
@@ -86,16 +103,16 @@ export const paused = (clock: Clock, response: HttpResponse, ms: number): Promis
   });
 
 /**
- * Waits until the write buffer drains or the client disconnects. Aborts the response after `timeoutMs`, even if the
+ * Waits until the write buffer drains or the client disconnects. Aborts the response after `clientTimeoutMs`, even if the
  * client is still reading slowly.
  */
-export async function drained(response: HttpResponse, timeoutMs: number): Promise<void> {
+export async function drained(response: HttpResponse, patience: Patience): Promise<void> {
   if (response.destroyed || !response.writableNeedDrain) return;
   await new Promise<void>((resolve) => {
     // Set no deadline for a queued response. It waits for an earlier one, which has this timeout too.
-    const late = response.isQueued || response.isRelayed ? undefined : deadlineOf(response, timeoutMs);
+    const late = response.isQueued || response.isRelayed ? undefined : deadlineOf(response, patience);
     const done = () => {
-      clearTimeout(late);
+      late?.cancel();
       response.off('drain', done);
       response.off('close', done);
       resolve();

@@ -17,21 +17,18 @@ const arrivingBytesOf = (length = USUAL_BYTES): number =>
 /** Memory of responses on their way to the disk. Once their clients are served, nothing else limits them. */
 export class Backlog {
   readonly #limit: Limit;
-  readonly #memory: Memory | undefined;
+  readonly #memory: Memory;
   #bytes = 0;
   #arrivingBytes = 0;
 
-  constructor(max: number, { metrics, memory }: { readonly metrics: Metrics; readonly memory?: Memory }) {
+  constructor(max: number, { metrics, memory }: { readonly metrics: Metrics; readonly memory: Memory }) {
     this.#limit = declareLimit(metrics, 'store.backlog', { max, used: () => this.#bytes });
     this.#memory = memory;
   }
 
   /** Whether arriving bodies may use up the spare memory. They take it only later, so a measurement would not show that. */
   get isCrowded(): boolean {
-    return (
-      this.#memory !== undefined &&
-      this.#arrivingBytes >= Math.max(ARRIVING_BYTES_MIN, this.#memory.spareBytes)
-    );
+    return this.#arrivingBytes >= Math.max(ARRIVING_BYTES_MIN, this.#memory.spareBytes);
   }
 
   get isHalfFull(): boolean {
@@ -43,7 +40,7 @@ export class Backlog {
     const memory = this.#memory;
     const isCrowded = arrivingBytesOf(length) > 0 && this.isCrowded;
     if (this.#bytes >= this.#limit.max) this.#limit.reject();
-    else if (memory && (memory.isExhausted || isCrowded)) memory.limit.reject();
+    else if (memory.isExhausted || isCrowded) memory.limit.reject();
     else return true;
     return false;
   }

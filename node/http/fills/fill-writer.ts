@@ -184,7 +184,7 @@ export class FillWriter {
     fill.ending = true;
     try {
       // Yield to the clients first, or they would wait for the hash and the index.
-      await yieldTurn?.();
+      await yieldTurn();
       const content = await writer.finish();
       body.stored(content.content);
       const { status } = response;

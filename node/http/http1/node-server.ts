@@ -31,7 +31,7 @@ const CHECKING_INTERVAL_MS = 2_000;
 
 export interface NodeServerDeps {
   readonly metrics: Metrics;
-  readonly memory?: Memory | undefined;
+  readonly memory: Memory;
   /** Handles a request over HTTP/1.1 or HTTP/2. */
   readonly handle: (message: HttpRequest, response: HttpResponse) => void;
   readonly refused: Refused;
@@ -109,7 +109,7 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
   const server = createServer(options, (message, response) => {
     if (retired.has(message.socket)) response.shouldKeepAlive = false;
     restoreMethod(message, response);
-    if (!response.socket) deps.memory?.took(WAITING_BYTES);
+    if (!response.socket) deps.memory.took(WAITING_BYTES);
     startInTurn(response, () => deps.handle(message, response));
   });
   server.on('checkContinue', (message, response) => {

@@ -10,18 +10,18 @@ const NETWORK_BYTES_MIN = 4 * 1024 * 1024;
  * Nothing is refused here: without room, a connection begins no further request until its client has read.
  */
 export class Buffers {
-  readonly memory: Memory | undefined;
+  readonly memory: Memory;
   readonly #limit: Limit;
   readonly #ofNetworks = new Map<string, number>();
   #bytes = 0;
 
-  constructor(limit: Limit, memory?: Memory) {
+  constructor(limit: Limit, memory: Memory) {
     this.#limit = limit;
     this.memory = memory;
   }
 
   get isMemoryShort(): boolean {
-    return this.memory !== undefined && this.memory.spareBytes <= 0;
+    return this.memory.spareBytes <= 0;
   }
 
   get freeBytes(): number {

@@ -183,7 +183,7 @@ export class Http2Streams {
     else {
       if (content.length === 0 && !isLast) this.#host.overhead.waste();
       body.window -= payload.length;
-      this.#deps.buffers.memory?.took(payload.length);
+      this.#deps.buffers.memory.took(payload.length);
       if (!body.add(content, isLast)) this.#reject(id, ERROR.protocol);
     }
   }
@@ -339,7 +339,7 @@ export class Http2Streams {
     else {
       this.#deferred.set(stream, request);
       this.#serveDeferredSoon();
-      this.#deps.buffers.memory?.took(WAITING_BYTES + stream.headBytes);
+      this.#deps.buffers.memory.took(WAITING_BYTES + stream.headBytes);
     }
   }
 

@@ -3,8 +3,8 @@ import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.t
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { prefixOf } from '../../platform/address.ts';
 import { Gate } from '../../platform/gate.ts';
+import type { Machine } from '../../platform/machine.ts';
 import type { Lack, Memory } from '../../platform/memory.ts';
-import { lacksFiles } from '../../platform/open-files.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { type ServedConnection, WAITING_BYTES } from '../messages/served-connection.ts';
 import { toShed } from './shedding.ts';
@@ -24,10 +24,9 @@ const QUIET_MS = 2_000;
 /** Time until the memory of a closed connection has been collected, and returned to the system, real ms. */
 const FREEING_MS = 1_000;
 
-export interface ConnectionsDeps extends Pick<World, 'clock' | 'metrics'> {
-  readonly memory?: Memory | undefined;
+export interface ConnectionsDeps extends Pick<World, 'clock' | 'metrics'>, Pick<Machine, 'memory' | 'files'> {
   /** The part of `memory.total` that belongs to this thread, bytes. */
-  readonly memoryBytes?: number | undefined;
+  readonly memoryBytes: number;
   readonly shared?: SharedCounts;
   /** Whether an address is a trusted front, which stands for many clients. */
   readonly isFront: (address: string) => boolean;
@@ -73,12 +72,12 @@ export class Connections {
     this.#shared = deps.shared ?? UNSHARED;
     this.#total = declareLimit(metrics, 'http.connections', { max, used: () => this.#size });
     declareLimit(metrics, 'client.connections', { max, used: () => this.#mostOfOneClient() });
-    const fits = () => !memory || memory.spareBytes > 0 || this.#servedCount < this.#fitting;
+    const fits = () => memory.spareBytes > 0 || this.#servedCount < this.#fitting;
     this.#gate = new Gate(clock, {
-      isOpen: () => fits() || !memory?.isExhausted,
+      isOpen: () => fits() || !memory.isExhausted,
       hasRoom: (client) => fits() || this.#servedOf(client) < GUARANTEED || deps.isFront(client),
     });
-    memory?.onShort((lack) => this.#shed(memory, lack));
+    memory.onShort((lack) => this.#shed(memory, lack));
   }
 
   /** Registers a connection, and calls `serve` when there is memory for it. Otherwise, closes the socket. */
@@ -115,9 +114,9 @@ export class Connections {
 
   #begin(serve: () => void): void {
     const { memory } = this.#deps;
-    if (memory && memory.spareBytes > 0) this.#fitting = Math.max(GUARANTEED, this.#servedCount);
+    if (memory.spareBytes > 0) this.#fitting = Math.max(GUARANTEED, this.#servedCount);
     serve();
-    memory?.took(CONNECTION_BYTES);
+    memory.took(CONNECTION_BYTES);
   }
 
   #wait(connection: Counted, serve: () => void): void {
@@ -126,7 +125,7 @@ export class Connections {
       connection.leave = undefined;
       if (!connection.socket.destroyed) this.#begin(serve);
     };
-    memory?.limit.reject();
+    memory.limit.reject();
     // Ignore errors while the connection waits, because no later stage listens for them yet.
     connection.socket.on('error', () => undefined);
     connection.leave = this.#gate.wait({
@@ -134,7 +133,7 @@ export class Connections {
       kind: 'read',
       patienceMs: PATIENCE_MS,
       enter,
-      expire: () => (memory?.isExhausted ? this.#close(connection) : enter()),
+      expire: () => (memory.isExhausted ? this.#close(connection) : enter()),
     });
   }
 
@@ -148,7 +147,7 @@ export class Connections {
   }
 
   #cut({ limit }: Memory, lack: Lack, now: number): void {
-    const ownBytes = this.#deps.memoryBytes ?? limit.max;
+    const ownBytes = this.#deps.memoryBytes;
     // Subtract what recent cuts have freed, which the measurement does not show yet, or one shortage would be cut
     // twice. A critical shortage is cut in full.
     if (now >= this.#freed.at + FREEING_MS) this.#freed = { at: now, bytes: 0 };
@@ -183,7 +182,7 @@ export class Connections {
 
   /** Counts the limit that a new connection has reached, if any. */
   #isFull(): boolean {
-    if (this.#size + this.#shared.elsewhere() < this.#total.max) return lacksFiles(this.#deps.metrics);
+    if (this.#size + this.#shared.elsewhere() < this.#total.max) return this.#deps.files.areShort();
     this.#total.reject();
     return true;
   }

@@ -19,9 +19,9 @@ export interface FastPathDeps extends Pick<World, 'clock' | 'metrics'> {
   readonly slowPath: SlowPath;
   readonly isFront: (address: string) => boolean;
   readonly refused: Refused;
-  readonly memory?: Memory | undefined;
+  readonly memory: Memory;
   /** The part of `memory.total` that belongs to this thread, bytes. */
-  readonly memoryBytes?: number | undefined;
+  readonly memoryBytes: number;
 }
 
 /** Serves connections: answers hits with prepared responses, and passes everything else to the slow path. */
@@ -32,7 +32,7 @@ export class FastPath {
   /** @param clientTimeoutMs idle timeout of connections, real ms */
   constructor(
     clientTimeoutMs: number,
-    { receive, slowPath, clock, metrics, isFront, refused, memory, memoryBytes = 2 ** 29 }: FastPathDeps,
+    { receive, slowPath, clock, metrics, isFront, refused, memory, memoryBytes }: FastPathDeps,
   ) {
     const timeouts = declareTimeouts(metrics, clientTimeoutMs);
     const limits = declareHttp2Limits(metrics, Math.ceil(BUFFERS_SHARE * memoryBytes));

@@ -59,7 +59,7 @@ export class EarlyHints {
           ),
       )
       .catch(this.#context.failed);
-    await Promise.race([sent, yieldTurn?.() ?? sent]);
+    await Promise.race([sent, yieldTurn()]);
   }
 
   async #linksFor(exchange: Exchange): Promise<string[]> {

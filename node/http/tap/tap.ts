@@ -70,11 +70,11 @@ export class RequestTap {
   readonly #agents = new BoundedMap<string, string>(AGENTS_MAX);
 
   /** @param share this thread's part of the limits */
-  constructor(sink: TapSink, clock: Clock, share = 1) {
+  constructor(sink: TapSink, clock: Clock, draw: () => number, share = 1) {
     this.#sink = sink;
     this.#clock = clock;
     this.#share = share;
-    this.#samplers = Array.from({ length: STRATA }, () => new Sampler(share * TOP_PER_SECOND, Math.random));
+    this.#samplers = Array.from({ length: STRATA }, () => new Sampler(share * TOP_PER_SECOND, draw));
   }
 
   served(

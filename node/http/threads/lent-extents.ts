@@ -3,7 +3,7 @@
 import { codeOf, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import { Extent } from '../../../protocol/core/ports/extents.ts';
 import { OpenFile } from '../../platform/open-file.ts';
-import { writeExtent } from '../delivery/writing.ts';
+import { type Patience, writeExtent } from '../delivery/writing.ts';
 import type { HttpResponse } from '../messages/messages.ts';
 import type { Transit } from '../messages/transit.ts';
 import type { LentExtent, Link } from './link.ts';
@@ -41,7 +41,7 @@ export async function writeLentExtent(
   link: Link,
   [responseChannel, response]: readonly [number, HttpResponse],
   { fd, stamp, markUnverified, position, length }: LentExtent,
-  timeoutMs: number,
+  patience: Patience,
 ): Promise<void> {
   const channel = channelFor(responseChannel);
   const load = (from: number, count: number) =>
@@ -54,7 +54,7 @@ export async function writeLentExtent(
       link.send(['load', channel, from, count]);
     });
   const file = new OpenFile(fd, { stamp, markUnverified, load, close: () => undefined });
-  const { bytes, failure } = await writeExtent(response, new Extent(file, position, length), timeoutMs);
+  const { bytes, failure } = await writeExtent(response, new Extent(file, position, length), patience);
   file.release();
   link.send(['taken', channel, bytes, failure === undefined ? undefined : codeOf(failure)]);
 }

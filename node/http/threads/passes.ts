@@ -3,6 +3,7 @@ import type { Key16 } from '../../../protocol/core/ids.ts';
 import { isServerError } from '../../../protocol/core/origin-statuses.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
+import type { Machine } from '../../platform/machine.ts';
 import type { SharedCounts } from '../../platform/shared-counts.ts';
 import type { Admitted, Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -27,7 +28,7 @@ import { withRuledVary } from '../semantics/variants.ts';
 const WARY_MS = 10_000;
 
 type Names = Pick<EdgeContext, 'options' | 'via' | 'pop'>;
-type Deps = Pick<World, 'clock' | 'log' | 'metrics'>;
+type Deps = Pick<World, 'clock' | 'log' | 'metrics'> & Pick<Machine, 'files'>;
 
 /** Passes requests on to the origin from an HTTP thread, if their responses cannot be stored. */
 export class ThreadPasses {
@@ -44,7 +45,7 @@ export class ThreadPasses {
 
   constructor({ options, via, pop }: Names, origin: OriginOptions, fetches: SharedCounts, deps: Deps) {
     const { clock, log, metrics } = deps;
-    this.#context = { options, via, pop, streams: new ProxiedStreams(metrics) };
+    this.#context = { options, via, pop, streams: new ProxiedStreams(deps) };
     this.#deps = deps;
     this.#fetches = fetches;
     // The main thread logs each outage once.

@@ -150,10 +150,10 @@ export class Relay {
         leftGarbage(frame[2].length);
         return;
       case 'extent':
-        void writeLentExtent(this.#link, [channel, response], frame[2], this.#delivery.clientTimeoutMs);
+        void writeLentExtent(this.#link, [channel, response], frame[2], this.#delivery.patience);
         return;
       case 'wait':
-        void drained(response, this.#delivery.clientTimeoutMs).then(
+        void drained(response, this.#delivery.patience).then(
           () => response.destroyed || this.#link.send(['drain', channel]),
         );
         return;

@@ -64,7 +64,7 @@ export class HttpThreads implements ListenerGroup {
       pop,
       demand: { offsetMs: deps.demand.at(0), speed: deps.demand.speed },
       hasLeaseIssuer: deps.leaseIssuer !== undefined,
-      totalBytes: deps.memory?.limit.max,
+      totalBytes: deps.memory.limit.max,
       forms: formsMemory(Math.min(SHARED_FORMS_BYTES_MAX, threads * rest.formBytes)),
       changes: changes.memory,
       passed: passedMemory(),

@@ -9,7 +9,7 @@ import { COUNTED_PER_SECOND, Sampler } from '../../../protocol/demand/sampler.ts
 import { Uplink } from '../../../protocol/routing/uplink.ts';
 import { systemClock as clock, demandClock } from '../../platform/clock.ts';
 import { clientCountries } from '../../platform/geoip.ts';
-import { MemoryMonitor } from '../../platform/memory.ts';
+import { realMachine } from '../../platform/machine.ts';
 import { preparePageCache } from '../../platform/page-cache.ts';
 import { raisePriority } from '../../platform/priority.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
@@ -56,8 +56,8 @@ export interface WorkerSettings extends Pick<HitContext, 'options' | 'via' | 'po
   readonly hasLeaseIssuer: boolean;
   /** See `RequestLog`. */
   readonly keepsHeads: boolean;
-  /** `memory.total`. Absent if no load is shed. */
-  readonly totalBytes: number | undefined;
+  /** `memory.total`. */
+  readonly totalBytes: number;
   /** Memory for `ThreadCache`. Blobs get half as much. */
   readonly copyBytes: number;
   /** Memory for the compressed bodies of one thread, and that through which they share them. */
@@ -125,7 +125,7 @@ export class HttpWorker {
       clientCountries(options.geoDatabase, clock),
     );
     const sampler = new Sampler(COUNTED_PER_SECOND / data.connections.rows.length, Math.random);
-    const tap = new RequestTap(this.#tapped, clock, 1 / data.connections.rows.length);
+    const tap = new RequestTap(this.#tapped, clock, Math.random, 1 / data.connections.rows.length);
     const requests = new RequestLog(data.keepsHeads, clock, sampler, tap);
     const resolver = new Resolver(context.deps);
     // Track no limits here, because the main thread measures the use of those that all threads share.
@@ -133,9 +133,10 @@ export class HttpWorker {
     const limits = { head: declareLimit(counts, 'request.head', { max: HEADER_BYTES_MAX }) };
     const { totalBytes } = data;
     // Measure memory in each thread, because a flood can keep the main thread from running.
-    const memory =
-      totalBytes === undefined ? undefined : new MemoryMonitor(totalBytes, { clock, metrics: counts });
-    const deps = { clock, metrics: counts, demand: context.deps.demand, ...(memory && { memory }) };
+    const { memory, files } = realMachine(totalBytes, { clock, metrics: counts });
+    // Large responses go back to the main thread, so no work here is spread over turns.
+    const yieldTurn = () => Promise.resolve();
+    const deps = { clock, metrics: counts, demand: context.deps.demand, memory, files, yieldTurn };
     const encodings = new Encodings({
       ...deps,
       keptBytes: data.formBytes,
@@ -181,6 +182,7 @@ export class HttpWorker {
         new ThreadPasses(data, data.origin, countsOf(quotas.fetches, number), {
           clock,
           log,
+          files,
           metrics: counts,
         }),
       delivery,
@@ -194,7 +196,8 @@ export class HttpWorker {
       clock,
       metrics,
       memory,
-      memoryBytes: totalBytes && totalBytes / data.connections.rows.length,
+      files,
+      memoryBytes: totalBytes / data.connections.rows.length,
       shared: countsOf(data.connections, data.number),
       isFront: (address) => clients.isFront(address),
       // With a full log, clients wait for the main thread, so that no hit goes uncounted.

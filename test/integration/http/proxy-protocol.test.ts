@@ -6,6 +6,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { Listeners } from '../../../node/http/listeners/listeners.ts';
 import { parseProxyHeader } from '../../../node/http/listeners/proxy-protocol.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
+import { ampleMachine } from '../../support/memory.ts';
 import { CountingMetrics } from '../../support/step-clock.ts';
 import { ONE } from './certificates.ts';
 
@@ -24,6 +25,8 @@ async function exchange(header: Buffer, { isSecure = false, isTrusted = true }):
   const listeners = new Listeners(
     { clientTimeoutMs: 60_000, maxConnections: 8 },
     {
+      ...ampleMachine(),
+      memoryBytes: 2 ** 29,
       clock: systemClock,
       metrics: new CountingMetrics(),
       isFront: () => isTrusted,

@@ -12,6 +12,7 @@ import { OfferValidator } from '../../../node/p2p/replication/offer-validator.ts
 import { Puller } from '../../../node/p2p/replication/puller.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { BlobHash, RegionId } from '../../../protocol/core/ids.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import {
@@ -25,6 +26,7 @@ import { Sites } from '../../../protocol/sites/sites.ts';
 import { audienceOf } from '../../support/audience.ts';
 import { HOSTILE_METADATA, type Metadata } from '../../support/hostile-metadata.ts';
 import { listenOn } from '../../support/listen.ts';
+import { ampleMachine } from '../../support/memory.ts';
 import { signedWith } from '../../support/signatures.ts';
 import { virtualMarkers } from '../../support/virtual-markers.ts';
 import { keyOf, resource, SITE, secretOf } from '../../unit/purge/invalidation/pops.ts';
@@ -140,6 +142,8 @@ beforeAll(async () => {
     const edge = new Edge(
       { name: 'victim', maxObjectBytes: 1_000_000, staleIfErrorSeconds: 3600 },
       {
+        ...ampleMachine(),
+        random: seededRandom(1),
         ...shared,
         index: pop.replicas,
         origin,

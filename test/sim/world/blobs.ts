@@ -273,9 +273,13 @@ export class OpenBlobs implements Blobs {
 
   usage(): { contents: number; diskBytes: number; memoryBytes: number } {
     const diskBytes = this.#world.space.reserved + this.#storedBytes();
-    let memoryBytes = 0;
-    for (const bytes of this.#memory.values()) memoryBytes += bytes.length;
-    return { contents: this.#contents.size, diskBytes, memoryBytes };
+    return { contents: this.#contents.size, diskBytes, memoryBytes: this.memoryBytes };
+  }
+
+  get memoryBytes(): number {
+    let sum = 0;
+    for (const bytes of this.#memory.values()) sum += bytes.length;
+    return sum;
   }
 
   #storedBytes(): number {
@@ -310,7 +314,7 @@ export class OpenBlobs implements Blobs {
     if (
       bytes &&
       pieces?.every((piece, index) => sha256(piece) === chunks?.[index]) &&
-      this.usage().memoryBytes + bytes.length <= this.#world.memoryBytes
+      this.memoryBytes + bytes.length <= this.#world.memoryBytes
     )
       this.#memory.set(hash, bytes);
   }

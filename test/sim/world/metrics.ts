@@ -1,9 +1,22 @@
+import type { LimitGauge, LimitName } from '../../../protocol/core/ports/limits.ts';
 import type { Log } from '../../../protocol/core/ports/log.ts';
 import type { Labels, Metrics } from '../../../protocol/core/ports/metrics.ts';
 
 /** Counters and gauges of a simulated PoP, by name and label values. They survive its crashes. */
 export class SimulatedMetrics implements Metrics {
   readonly values = new Map<string, number>();
+
+  /** The limits that the PoP has declared in its last run. */
+  readonly limits = new Map<LimitName, LimitGauge>();
+
+  track(name: LimitName, gauge: LimitGauge): void {
+    this.limits.set(name, gauge);
+  }
+
+  /** Returns the current use of a limit, or 0 if it has no gauge. */
+  used(name: LimitName): number {
+    return this.limits.get(name)?.used?.() ?? 0;
+  }
 
   count(name: string, labels: Labels = {}, by = 1): void {
     const key = keyOf(name, labels);

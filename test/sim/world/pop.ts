@@ -1,3 +1,4 @@
+import { VirtualMachine } from './machine.ts';
 import './zlib.ts';
 import type { KeyObject } from 'node:crypto';
 import type { Membership } from '../../../node/cluster/files.ts';
@@ -93,6 +94,7 @@ export class SimulatedPop {
   /** Storage for small responses. */
   readonly disk = new VirtualDisk();
   readonly witness = new VirtualDisk();
+  readonly machine = new VirtualMachine();
   readonly metrics = new SimulatedMetrics();
   readonly log: RecentLog;
   /** The revocation file, which the PoP reads at each start. */
@@ -205,6 +207,12 @@ export class SimulatedPop {
         },
       },
     };
+    metrics.limits.clear();
+    const machine = this.machine.boot(
+      config.memory.total,
+      this.#world,
+      () => (blobs?.memoryBytes ?? 0) + metrics.used('store.backlog') + metrics.used('compression.memory'),
+    );
     const set = new DiskSet([config.storage.budget]);
     const pop = await startPop(
       config,
@@ -257,8 +265,7 @@ export class SimulatedPop {
         certificateAuthority: (deps) => authority.client(this.certificate.name, clock, deps),
         startPlanner: (options) => simulatedPlanner(options, life, work, lies ?? {}),
         neuralNetwork: () => undefined,
-        utilization: () => 0.1,
-        yieldTurn: async () => undefined,
+        ...machine,
       },
       { onClose, failed },
     );

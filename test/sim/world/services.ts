@@ -12,7 +12,6 @@ import type { OnClose } from '../../../node/daemon/pop.ts';
 import { findProblems } from '../../../node/daemon/problems.ts';
 import { openPurgeLog } from '../../../node/daemon/purging.ts';
 import { openSignals } from '../../../node/daemon/signals.ts';
-import type { Memory } from '../../../node/platform/memory.ts';
 import { MetricsRegistry } from '../../../node/platform/metrics.ts';
 import type { SimulatedPop } from './pop.ts';
 
@@ -41,7 +40,7 @@ export async function openServices(simulated: SimulatedPop, onClose: OnClose) {
     measurements: new Measurements(metrics),
     clocks: new Clocks(world.clock, pop.edge.witness.originClock),
     failures: new SiteFailures({ ...pop, clock: world.clock }),
-    memory: { spareBytes: 1 << 30, isExhausted: false } as Memory,
+    memory: simulated.machine.memory,
     origins: { problems: () => [] },
     outages: { list: () => [] },
     reloadProblems: () => [],

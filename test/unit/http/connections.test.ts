@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import { describe, expect, it } from 'vitest';
 import { Connections } from '../../../node/http/listeners/connections.ts';
 import { prefixOf } from '../../../node/platform/address.ts';
-import { SetMemory } from '../../support/memory.ts';
+import { ampleMachine, SetMemory } from '../../support/memory.ts';
 import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
 
 /** The members of a socket that `Connections` uses. */
@@ -39,6 +39,8 @@ function open(connections: Connections, addresses: readonly string[]): Connected
 const states = (sockets: readonly Connected[]) => sockets.map(({ destroyed }) => destroyed);
 
 const deps = {
+  ...ampleMachine(),
+  memoryBytes: 2 ** 30,
   clock: new StepClock(),
   metrics: new CountingMetrics(),
   isFront: (address: string) => address === '10.9.9.9',

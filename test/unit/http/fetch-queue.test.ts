@@ -3,6 +3,7 @@ import { FetchQueue, FLOODED } from '../../../node/http/admission/fetch-queue.ts
 import { Cancellation } from '../../../node/http/messages/cancellation.ts';
 import type { Kind } from '../../../node/platform/gate.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import { ampleMachine } from '../../support/memory.ts';
 import { CountingMetrics, StepClock, settled } from '../../support/step-clock.ts';
 
 /** With 16 fetches in a turn, the processor begins 100 a second. */
@@ -17,7 +18,12 @@ let refused: number[];
 
 beforeEach(() => {
   [clock, hasMemory, begun, refused] = [new StepClock(), true, [], []];
-  const deps = { clock, metrics: new CountingMetrics(), yieldTurn: () => sleep(clock, TURN_MS) };
+  const deps = {
+    ...ampleMachine(),
+    clock,
+    metrics: new CountingMetrics(),
+    yieldTurn: () => sleep(clock, TURN_MS),
+  };
   queue = new FetchQueue(deps, () => hasMemory);
 });
 

@@ -5,12 +5,12 @@ import { Backlog } from '../../../node/http/fills/backlog.ts';
 import { type Memory, MemoryMonitor } from '../../../node/platform/memory.ts';
 import { pooled, recycle } from '../../../node/platform/piece-pool.ts';
 import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
-import { SetMemory } from '../../support/memory.ts';
+import { ampleMachine, SetMemory } from '../../support/memory.ts';
 import { CountingMetrics, StepClock, settled } from '../../support/step-clock.ts';
 
 const MIB = 1024 * 1024;
 const QUOTAS = { requests: 99, misses: 99, bandwidth: 99 * MIB };
-const world = { clock: new StepClock(), metrics: new CountingMetrics() };
+const world = { ...ampleMachine(), clock: new StepClock(), metrics: new CountingMetrics() };
 const limit = declareLimit(world.metrics, 'memory.total', { max: 0 });
 const clientOf = (network: number, isExempt = false) => ({ prefixHash: String(network), isExempt }) as Client;
 

@@ -1,13 +1,14 @@
 import { describe, expect, it } from 'vitest';
 import type { Client } from '../../../node/http/admission/client.ts';
 import { DEFAULT_QUOTAS, Quotas } from '../../../node/http/admission/quotas.ts';
+import { ampleMachine } from '../../support/memory.ts';
 import { CountingMetrics, StepClock, settled } from '../../support/step-clock.ts';
 
 it('Quotas delays a bounded number of rejections, and no other errors', async () => {
   const clock = new StepClock();
   const quotas = new Quotas(
     { requests: 1, misses: 1, bandwidth: 1 },
-    { clock, metrics: new CountingMetrics() },
+    { ...ampleMachine(), clock, metrics: new CountingMetrics() },
   );
   let sent = 0;
   const send = () => void sent++;
@@ -23,7 +24,7 @@ it('Quotas delays a bounded number of rejections, and no other errors', async ()
 it('Quotas spreads the burst of one network, and lets another one start immediately', () => {
   const quotas = new Quotas(
     { requests: 99, misses: 1, bandwidth: 1 },
-    { clock: new StepClock(), metrics: new CountingMetrics() },
+    { ...ampleMachine(), clock: new StepClock(), metrics: new CountingMetrics() },
   );
   const waits = (prefixHash: string) => quotas.admit({ prefixHash } as Client).turn !== undefined;
   expect(Array(50).fill('busy').filter(waits)).toHaveLength(42);
@@ -33,7 +34,7 @@ it('Quotas spreads the burst of one network, and lets another one start immediat
 it('Quotas starts fetches more slowly than other requests', () => {
   const quotas = new Quotas(
     { requests: 99, misses: 99, bandwidth: 1 },
-    { clock: new StepClock(), metrics: new CountingMetrics() },
+    { ...ampleMachine(), clock: new StepClock(), metrics: new CountingMetrics() },
   );
   const admit = () => quotas.admit({ prefixHash: 'busy' } as Client);
   for (let count = 0; count < 3; count += 1) void admit().beforeFetch();
@@ -45,7 +46,7 @@ describe('A network at its default quota', () => {
 
   async function full() {
     const clock = new StepClock();
-    const quotas = new Quotas(DEFAULT_QUOTAS, { clock, metrics: new CountingMetrics() });
+    const quotas = new Quotas(DEFAULT_QUOTAS, { ...ampleMachine(), clock, metrics: new CountingMetrics() });
     const permits = Array.from({ length: DEFAULT_QUOTAS.requests }, () => quotas.admit(farm));
     await clock.advance(2_000);
     const ends: string[] = [];

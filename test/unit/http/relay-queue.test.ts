@@ -4,11 +4,12 @@ import { FetchQueue, QUEUED_MAX } from '../../../node/http/admission/fetch-queue
 import type { HttpResponse } from '../../../node/http/messages/messages.ts';
 import { RelayQueue } from '../../../node/http/threads/relay-queue.ts';
 import type { Kind } from '../../../node/platform/gate.ts';
+import { ampleMachine } from '../../support/memory.ts';
 import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
 
 function start() {
   const [clock, relay, entered] = [new StepClock(), { backlog: 0 }, [] as Kind[]];
-  const fetches = new FetchQueue({ clock, metrics: new CountingMetrics() }, () => true);
+  const fetches = new FetchQueue({ ...ampleMachine(), clock, metrics: new CountingMetrics() }, () => true);
   const queue = new RelayQueue(clock, relay, fetches, 1);
   const add = (kind: Kind) => {
     const response = new EventEmitter();

@@ -5,6 +5,7 @@ import { Encodings } from '../../../node/http/delivery/encodings.ts';
 import { formsMemory, SharedForms } from '../../../node/http/delivery/shared-forms.ts';
 import { chunkHashOf } from '../../../protocol/core/ports/blobs.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
+import { ampleMachine } from '../../support/memory.ts';
 import { CountingMetrics } from '../../support/step-clock.ts';
 
 const bodyOf = (id: number): Uint8Array => new Uint8Array(1 + ((id * 7_919) % 3_000)).fill(id);
@@ -35,7 +36,9 @@ describe('SharedForms', () => {
   it('lets threads compress a body only once', async () => {
     const memory = formsMemory(64 * 1024);
     const [first, second] = [1, 2].map(() =>
-      Object.assign(new Encodings({ metrics: new CountingMetrics() }), { shared: new SharedForms(memory) }),
+      Object.assign(new Encodings({ ...ampleMachine(), metrics: new CountingMetrics() }), {
+        shared: new SharedForms(memory),
+      }),
     );
     const text = Buffer.alloc(10_000, 'text ');
     const replica = { content: chunkHashOf(text), size: text.length, headers: [] } as never;

@@ -218,7 +218,7 @@ export class SliceReader {
     let next = first;
     const open = () => {
       const isAhead =
-        !memory?.isExhausted && this.#fills.slicer.mayReadAhead(this.#request.requester, this.#file);
+        !memory.isExhausted && this.#fills.slicer.mayReadAhead(this.#request.requester, this.#file);
       const horizon = Math.max(position, storedUntil) + (isAhead ? ahead.bytes : 0);
       while (next <= last && next * SLICE_BYTES <= horizon)
         openRun(Math.min(last + 1 - next, isAhead ? ahead.runSlices : 1));

@@ -3,6 +3,7 @@ import { NodeServer } from '../../../../node/http/http1/node-server.ts';
 import { FastPath } from '../../../../node/http/listeners/fast-path.ts';
 import type { HttpRequest, HttpResponse } from '../../../../node/http/messages/messages.ts';
 import { PreparedResponse } from '../../../../node/http/messages/prepared-response.ts';
+import { SetMemory } from '../../../support/memory.ts';
 import { CountingMetrics, StepClock } from '../../../support/step-clock.ts';
 
 export const IDLE_MS = 60_000;
@@ -23,14 +24,16 @@ export class Site {
   /** Number of those whose response is still open. */
   open = 0;
 
-  constructor(memoryBytes?: number) {
+  constructor(memoryBytes = 2 ** 29) {
     const { clock, metrics } = this;
     const refused = (code: string) => metrics.count(code);
-    this.slowPath = new NodeServer(IDLE_MS, { metrics, refused, handle: this.#handle });
+    const memory = new SetMemory();
+    this.slowPath = new NodeServer(IDLE_MS, { metrics, memory, refused, handle: this.#handle });
     this.fastPath = new FastPath(IDLE_MS, {
       clock,
       metrics,
       refused,
+      memory,
       memoryBytes,
       slowPath: this.slowPath,
       isFront: (address) => address === FRONT,

@@ -5,9 +5,11 @@ import { Edge } from '../../../../node/http/edge.ts';
 import { createOrigin } from '../../../../node/http/origins/client.ts';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import type { RegionId } from '../../../../protocol/core/ids.ts';
+import { seededRandom } from '../../../../protocol/core/ports/random.ts';
 import { FetchTimes } from '../../../../protocol/placement/fetch-times.ts';
 import type { PurgeScope } from '../../../../protocol/purge/invalidation/scopes.ts';
 import { listenOn } from '../../../support/listen.ts';
+import { ampleMachine } from '../../../support/memory.ts';
 import { virtualMarkers } from '../../../support/virtual-markers.ts';
 import { prefix, SITE, secretOf, tag, url } from '../../../unit/purge/invalidation/pops.ts';
 import { type Handler, startOrigin } from '../../http/origin.ts';
@@ -42,6 +44,8 @@ async function withEdge(handler: Handler, run: (bench: Bench) => Promise<void>):
     const edge = new Edge(
       { name: 'pop-1', maxObjectBytes: 1_000_000, staleIfErrorSeconds: 3600 },
       {
+        ...ampleMachine(),
+        random: seededRandom(1),
         index: pop.replicas,
         blobs: pop.blobs,
         origin,

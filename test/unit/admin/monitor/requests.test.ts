@@ -39,7 +39,7 @@ function tapped() {
   const seen = new SeenRequests();
   return {
     seen,
-    tap: new RequestTap(seen, clock),
+    tap: new RequestTap(seen, clock, Math.random),
     top: (wanted: Partial<TopRequest>, now = 0) =>
       seen.top.read({ by: 'requests', site: null, match: '', spanMs: 300_000, ...wanted }, () => true, now),
     tail: (filter: Partial<RequestFilter> = {}, now = 0, id = 'a', shown?: Set<string>) =>
@@ -92,7 +92,7 @@ describe('The rankings', () => {
     [true, 'agents', ['curl/8 3', 'app (…) 1']],
   ] as const)('with addresses kept (%s) name the %s', (keepsAddresses, of, expected) => {
     const seen = new SeenRequests(keepsAddresses);
-    const tap = new RequestTap(seen, clock);
+    const tap = new RequestTap(seen, clock, Math.random);
     for (const address of ['192.0.2.7', '::ffff:192.0.2.7', '2001:db8:1:2::9'])
       tap.add({ ...request('h/'), address }, 0);
     const head = { rawHeaders: ['user-agent', 'app (550e8400-e29b-41d4-a716-446655440000)'] };
@@ -109,7 +109,10 @@ describe('The rankings', () => {
     const agent =
       'Mozilla/5.0 (Linux; Android 6.0.1; Nexus 5X Build/MMB29P) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/131.0.6778.204 Mobile Safari/537.36 (compatible; Googlebot/2.1; +http://www.google.com/bot.html)';
     const seen = new SeenRequests();
-    new RequestTap(seen, clock).add({ ...request('h/'), head: { rawHeaders: ['user-agent', agent] } }, 0);
+    new RequestTap(seen, clock, Math.random).add(
+      { ...request('h/'), head: { rawHeaders: ['user-agent', agent] } },
+      0,
+    );
     const query = { by: 'bytes', site: null, match: 'Googlebot', spanMs: 60_000 } as const;
     expect(seen.senders.agents.read(query, () => true, 0).rows).toMatchObject([{ url: agent }]);
   });
@@ -151,7 +154,7 @@ describe('A tail', () => {
   it('gets every request that its filter selects, also from a busy thread', () => {
     const { seen, tail } = tapped();
     const sink = new BatchingSink();
-    const tap = new RequestTap(sink, clock, 1 / 4);
+    const tap = new RequestTap(sink, clock, Math.random, 1 / 4);
     tail({ match: '/rare' });
     sink.exchange(seen.orders(0));
     for (let count = 0; count < 10_000; count += 1) tap.add(request(count % 1_000 ? 'h/a' : 'h/rare'), 0);
