@@ -27,11 +27,13 @@ import type { ClusterDocuments } from '../cluster/documents.ts';
 import { type Identity, loadIdentity } from '../cluster/identity.ts';
 import { PurgeTokens } from '../cluster/purge-tokens.ts';
 import { type Config, type Endpoint, type Explained, isDefault } from '../config/config.ts';
+import { openFilesLimit } from '../config/files-limit.ts';
 import { startPlanner, startTrainingThread } from '../forecasting/threads.ts';
 import { LogDemand } from '../http/demand.ts';
 import { writeCertificate } from '../http/transfer/certificate.ts';
 import { demandClock, systemClock } from '../platform/clock.ts';
 import { bundledGeoip, openGeoip } from '../platform/geoip.ts';
+import { systemIo } from '../platform/io.ts';
 import { linkUse } from '../platform/link.ts';
 import { realMachine } from '../platform/machine.ts';
 import type { MemoryMonitor } from '../platform/memory.ts';
@@ -170,7 +172,10 @@ async function build(wanted: Config, deps: DaemonDeps, clock: Clock, onClose: On
     startTrainingThread,
   });
   const telemetry = await openTelemetry(config, identity, world, onClose);
-  const origins = openOrigins(config, world, telemetry.tracer, onClose);
+  const origins = openOrigins(config, world, telemetry.tracer, systemIo, openFilesLimit());
+  const reloadSecrets = () => origins.secrets.reload();
+  process.on('SIGHUP', reloadSecrets);
+  onClose('secrets', () => void process.off('SIGHUP', reloadSecrets));
   const operatorHandler = new OperatorHandler();
   const platform = await openPlatform(
     explained,

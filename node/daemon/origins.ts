@@ -5,15 +5,14 @@ import { type Problem, problem } from '../../protocol/core/problems.ts';
 import { OwnAudience } from '../../protocol/sites/audience.ts';
 import { routesOf } from '../../protocol/sites/origins.ts';
 import type { Config } from '../config/config.ts';
-import { openFilesLimit } from '../config/files-limit.ts';
 import { createOrigin } from '../http/origins/client.ts';
 import { OriginHealth } from '../http/origins/health.ts';
 import type { OriginOptions } from '../http/origins/options.ts';
 import type { OriginClient } from '../http/origins/origin.ts';
 import { openProxy, proxyOptionsOf } from '../http/origins/proxy-login.ts';
 import { Secrets, secretsDirectory } from '../http/origins/secrets.ts';
+import type { Io } from '../platform/io.ts';
 import type { OutgoingProxy } from '../platform/outgoing-proxy.ts';
-import type { OnClose } from './pop.ts';
 
 /** How long a skipped origin stays a problem without a further failure, real ms. A spare one gets no requests. */
 const REPORTED_MS = 5 * 60_000;
@@ -29,6 +28,7 @@ const UNRECORDED: Pick<World, 'log' | 'metrics'> = {
 export interface Origins {
   readonly client: OriginClient;
   readonly health: OriginHealth;
+  readonly secrets: Secrets;
   readonly proxy: OutgoingProxy | undefined;
   /** See `RehearsalDeps.openOrigin`. */
   openApart(): OriginClient;
@@ -49,14 +49,17 @@ export function connectionLimits(
   };
 }
 
-/** Opens the way to the origins. SIGHUP reloads their secrets. */
-export function openOrigins(config: Config, world: World, tracer: Tracer, onClose: OnClose): Origins {
+/** Opens the way to the origins. `openFiles` is the limit of the process, if it has one. */
+export function openOrigins(
+  config: Config,
+  world: World,
+  tracer: Tracer,
+  io: Io,
+  openFiles: number | undefined,
+): Origins {
   const { http } = config;
   const health = new OriginHealth(world);
   const secrets = new Secrets(secretsDirectory(config));
-  const reload = () => secrets.reload();
-  process.on('SIGHUP', reload);
-  onClose('secrets', () => void process.off('SIGHUP', reload));
   const options = {
     responseTimeoutMs: http.originTimeout,
     passTimeoutMs: http.passTimeout,
@@ -64,7 +67,7 @@ export function openOrigins(config: Config, world: World, tracer: Tracer, onClos
     bodyTimeoutMs: http.idleTimeout,
     keepAliveMs: http.originKeepAlive,
     maxAgeMs: http.originMaxAge,
-    ...connectionLimits(http, openFilesLimit()),
+    ...connectionLimits(http, openFiles),
     passConnections: http.passConnections,
     proxy: proxyOptionsOf(config),
   };
@@ -82,12 +85,14 @@ export function openOrigins(config: Config, world: World, tracer: Tracer, onClos
       : [];
   };
   return {
-    client: createOrigin(options, { ...world, health, secrets, tracer }),
+    client: createOrigin(options, { ...world, health, secrets, tracer, io }),
     health,
+    secrets,
     proxy: openProxy(options.proxy, secrets),
     openApart: () =>
       createOrigin(options, {
         clock: world.clock,
+        io,
         ...UNRECORDED,
         secrets: new Secrets(secretsDirectory(config)),
       }),

@@ -6,6 +6,7 @@ import { mainOriginsOf, routesOf } from '../../protocol/sites/origins.ts';
 import { HEALTH_PATH } from '../http/admission/probes.ts';
 import { OriginDialer } from '../http/origins/dialer.ts';
 import type { OriginHealth } from '../http/origins/health.ts';
+import { systemIo } from '../platform/io.ts';
 import type { OutgoingProxy } from '../platform/outgoing-proxy.ts';
 
 /** Time limits for a PoP and for an origin, whose name must be resolved first, real ms. */
@@ -51,7 +52,7 @@ export const networkProbes = (health: OriginHealth, proxy?: OutgoingProxy): Prob
   origin(site) {
     const [{ originTls: tls }] = routesOf(site);
     const attempts = mainOriginsOf(site).map(async (url) =>
-      (await new OriginDialer({ url, tls }, ORIGIN_MS, proxy).dial('http/1.1')).destroy(),
+      (await new OriginDialer({ url, tls }, ORIGIN_MS, systemIo, proxy).dial('http/1.1')).destroy(),
     );
     return Promise.any(attempts).then(Boolean, () => false);
   },

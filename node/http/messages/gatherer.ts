@@ -1,4 +1,5 @@
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { EventLoop, Timer } from '../../platform/io.ts';
 import { pooled, pooledCopy, recycle } from '../../platform/piece-pool.ts';
 
 // The way of new bytes. A socket delivers a body in reads of a few kilobytes, and each later step costs about the same for
@@ -29,6 +30,7 @@ export interface PieceReader {
 /** Joins the reads of a body of known length into pieces that do not cross the end of a chunk. */
 export class Gatherer {
   readonly #end: number;
+  readonly #loop: EventLoop;
   readonly #reader: PieceReader;
   /** Copies of the reads that came while the reader was busy. A paused download thus holds no large buffer. */
   readonly #held: Buffer[] = [];
@@ -36,16 +38,17 @@ export class Gatherer {
   #buffer: Buffer<ArrayBuffer> | undefined;
   #filled = 0;
   #lastBytes = 0;
-  #timer: NodeJS.Timeout | undefined;
+  #timer: Timer | undefined;
 
-  constructor(length: number, reader: PieceReader) {
+  constructor(length: number, loop: EventLoop, reader: PieceReader) {
     this.#end = length;
+    this.#loop = loop;
     this.#reader = reader;
   }
 
   /** Returns a gatherer for bytes that another PoP has already gathered. They are split only if they arrive slowly. */
-  static ofPiece(length: number, reader: PieceReader): Gatherer {
-    const gatherer = new Gatherer(length, reader);
+  static ofPiece(length: number, loop: EventLoop, reader: PieceReader): Gatherer {
+    const gatherer = new Gatherer(length, loop, reader);
     gatherer.#lastBytes = length;
     return gatherer;
   }
@@ -91,14 +94,14 @@ export class Gatherer {
       this.#position += length;
       if (this.#filled === this.#buffer.length) this.#flush();
     }
-    if (this.#filled > 0) this.#timer ??= setTimeout(() => this.#flush(), GATHER_MS);
+    if (this.#filled > 0) this.#timer ??= this.#loop.timer(GATHER_MS, () => this.#flush());
     return at;
   }
 
   #flush(): void {
     const [buffer, length] = [this.#buffer, this.#filled];
     if (!buffer) return;
-    clearTimeout(this.#timer);
+    this.#loop.cancel(this.#timer);
     this.#timer = undefined;
     this.#buffer = undefined;
     this.#filled = 0;

@@ -1,5 +1,6 @@
 import { NO_TRACER, type Tracer } from '../../../protocol/core/ports/tracer.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
+import { type Io, systemIo } from '../../platform/io.ts';
 import { routed } from './attempt.ts';
 import { ServerConnections } from './connections.ts';
 import { withCredentials } from './credentials.ts';
@@ -20,6 +21,7 @@ export interface OriginDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
   readonly health?: OriginHealth;
   readonly secrets?: Secrets;
   readonly tracer?: Tracer;
+  readonly io?: Io;
 }
 
 /** Builds the way to the origins. A request passes through its steps from the last to the first. */
@@ -30,8 +32,9 @@ export function createOrigin(given: Partial<OriginOptions>, deps: OriginDeps): O
     health = new OriginHealth(deps),
     secrets = new Secrets(undefined),
     tracer = NO_TRACER,
+    io = systemIo,
   } = deps;
-  const connections = new ServerConnections(options, deps, openProxy(options.proxy, deps.secrets));
+  const connections = new ServerConnections(options, deps, io, openProxy(options.proxy, deps.secrets));
   const signed = withCredentials(secrets, clock, traced(tracer, connections.fetch));
   const followed = withClientLocations(new Redirects(clock, withoutRefusedPurpose(clock, signed)).fetch);
   const resumed = resuming(

@@ -5,6 +5,7 @@ import { highest } from '../../../protocol/core/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { FairQueue, type SlotClaim } from '../../platform/fair-queue.ts';
+import type { EventLoop, Io } from '../../platform/io.ts';
 import type { OutgoingProxy } from '../../platform/outgoing-proxy.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import type { RawResponse } from '../messages/origin-call.ts';
@@ -37,6 +38,7 @@ interface OriginPool {
 export class ServerConnections {
   readonly #options: OriginOptions;
   readonly #deps: Deps;
+  readonly #io: Io;
   readonly #proxy: OutgoingProxy | undefined;
   readonly #pools = new BoundedMap<string, OriginPool>(POOLS_MAX);
   readonly #limits: Readonly<Record<'connections' | 'passes' | 'wait' | 'bound', Limit>>;
@@ -44,7 +46,8 @@ export class ServerConnections {
   readonly #files: FairQueue;
   #shared = UNSHARED;
 
-  constructor(options: OriginOptions, deps: Deps, proxy?: OutgoingProxy) {
+  constructor(options: OriginOptions, deps: Deps, io: Io, proxy?: OutgoingProxy) {
+    this.#io = io;
     this.#proxy = proxy;
     this.#options = options;
     this.#deps = deps;
@@ -118,7 +121,7 @@ export class ServerConnections {
       (response) => {
         const { body } = response;
         observe();
-        if (body instanceof Readable) abortIfSilent(body, this.#options.bodyTimeoutMs);
+        if (body instanceof Readable) abortIfSilent(this.#io, body, this.#options.bodyTimeoutMs);
         // Release an event stream's slot, or a few hundred subscribers would block all misses. It has its own limit.
         if (response.body.whole || body.destroyed || hasEvents(response.headers)) release();
         else body.once('close', release);
@@ -240,7 +243,7 @@ export class ServerConnections {
     const key = tls || named ? [url, named, tls?.name, tls?.ca].join(' ') : url;
     const known = this.#pools.get(key);
     if (known) return known;
-    const dialer = new OriginDialer(server, this.#options.connectTimeoutMs, this.#proxy);
+    const dialer = new OriginDialer(server, this.#options.connectTimeoutMs, this.#io, this.#proxy);
     const queueOf = (name: string, slots: number) =>
       new FairQueue(slots, {
         add: (change) => this.#shared.add(name, change),
@@ -248,7 +251,7 @@ export class ServerConnections {
       });
     const created: OriginPool = {
       key,
-      pool: new Http1Pool(dialer, this.#options, this.#deps.clock, this.#limits.bound),
+      pool: new Http1Pool(dialer, this.#options, this.#deps.clock, this.#io, this.#limits.bound),
       grpc: new GrpcSessions(dialer, this.#options),
       queue: queueOf(key, this.#options.connections),
       passes: queueOf(`${key} passes`, this.#options.passConnections),
@@ -266,15 +269,16 @@ function isPart(request: Attempt, headers: Fields, length: number | undefined): 
 }
 
 /** Destroys a body if its reader waits for `timeoutMs`. */
-function abortIfSilent(body: Readable, timeoutMs: number): void {
+function abortIfSilent(loop: EventLoop, body: Readable, timeoutMs: number): void {
   if (body.destroyed) return;
-  const timer = setTimeout(() => {
+  const check = (): void => {
     if (body.readableLength > 0 || (body instanceof PulledBody && !body.isAwaited)) timer.refresh();
     else
       body.destroy(new PresageError('ORIGIN_TIMEOUT', undefined, { proxyStatus: 'connection_read_timeout' }));
-  }, timeoutMs).unref();
+  };
+  const timer = loop.timer(timeoutMs, check).unref();
   for (const event of ['data', 'awaited']) body.on(event, () => timer.refresh());
-  body.once('close', () => clearTimeout(timer));
+  body.once('close', () => loop.cancel(timer));
 }
 
 /** Counts a rejection, and returns its error. */

@@ -1,10 +1,10 @@
-import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
-import { connect, isIP, type Socket } from 'node:net';
-import { connect as connectTls, createSecureContext, type SecureContext } from 'node:tls';
+import { isIP, type Socket } from 'node:net';
+import { createSecureContext, type SecureContext } from 'node:tls';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { systemContext, trustSystem } from '../../platform/authorities.ts';
+import type { EventLoop, Io, Timer } from '../../platform/io.ts';
 import { hostOf, type OutgoingProxy, portOf } from '../../platform/outgoing-proxy.ts';
 import { isPublicAddress } from './addresses.ts';
 import type { Server } from './attempt.ts';
@@ -28,19 +28,21 @@ export class OriginDialer {
   readonly #server: Server;
   readonly #host: string;
   readonly #timeoutMs: number;
+  readonly #io: Io;
   /** Set if the connections to this server go through it. */
   readonly #proxy: OutgoingProxy | undefined;
   /** The last TLS session of each protocol, which shortens the next handshake. */
   readonly #sessions = new Map<string, Buffer>();
-  /** The end of `MUTE_MS` by address, a time of `performance.now`. */
+  /** The end of `MUTE_MS` by address, a time of `Io.now`. */
   readonly #mute = new BoundedMap<string, number>(MUTE_MAX);
-  /** The addresses of the last lookup, its time, and the time when they changed. Times are of `performance.now`. */
+  /** The addresses of the last lookup, its time, and the time when they changed. Times are of `Io.now`. */
   #known = { addresses: '', at: 0, since: 0 };
   #lookup: Promise<string[]> | undefined;
   #authorities: SecureContext | undefined;
 
   /** @param timeoutMs maximum time for DNS, TCP and TLS together, real ms */
-  constructor(server: Server, timeoutMs: number, proxy?: OutgoingProxy) {
+  constructor(server: Server, timeoutMs: number, io: Io, proxy?: OutgoingProxy) {
+    this.#io = io;
     this.url = new URL(server.url);
     this.#server = server;
     this.#host = hostOf(this.url);
@@ -50,33 +52,33 @@ export class OriginDialer {
 
   /** Throws `ORIGIN_TIMEOUT`, `ORIGIN_TLS`, `ORIGIN_UNREACHABLE` or `ORIGIN_REDIRECT`, also once `deadline` is aborted. */
   async dial(protocol: 'http/1.1' | 'h2', deadline = new AbortController()): Promise<Socket> {
-    const late = setTimeout(() => {
+    const late = this.#io.timer(this.#timeoutMs, () => {
       deadline.abort(new PresageError('ORIGIN_TIMEOUT', undefined, { proxyStatus: 'connection_timeout' }));
-    }, this.#timeoutMs);
+    });
     try {
       const open = (address: string, signal: AbortSignal) => this.#open(address, protocol, signal);
-      return await race(this.#addresses(), open, deadline.signal);
+      return await race(this.#io, this.#addresses(), open, deadline.signal);
     } catch (error) {
       throw dialError(error);
     } finally {
-      clearTimeout(late);
+      this.#io.cancel(late);
     }
   }
 
   /**
-   * Whether DNS still has the addresses that it had at a time of `performance.now`. If not, older connections should be
+   * Whether DNS still has the addresses that it had at a time of `Io.now`. If not, older connections should be
    * retired: their address may be gone, and a new one would get no requests.
    */
   isUnchangedSince(time: number): boolean {
-    if (performance.now() >= this.#known.at + LOOKUP_MS) this.#lookUp().catch(ignore);
+    if (this.#io.now() >= this.#known.at + LOOKUP_MS) this.#lookUp().catch(ignore);
     // Keep young connections in any case, because some origins have other addresses in each DNS response.
-    return this.#known.since <= time || performance.now() < time + LOOKUP_MS;
+    return this.#known.since <= time || this.#io.now() < time + LOOKUP_MS;
   }
 
   /** Shares a lookup in progress. Node runs only a few at a time, so those of a crowd would exceed the timeout. */
   #lookUp(): Promise<string[]> {
     // Join only a recent lookup, so that one that hangs does not fail the connections of later requests.
-    if (this.#lookup && performance.now() < this.#known.at + SHARED_LOOKUP_MS) return this.#lookup;
+    if (this.#lookup && this.#io.now() < this.#known.at + SHARED_LOOKUP_MS) return this.#lookup;
     const lookup = this.#resolve().finally(() => {
       if (this.#lookup === lookup) this.#lookup = undefined;
     });
@@ -85,18 +87,18 @@ export class OriginDialer {
   }
 
   async #resolve(): Promise<string[]> {
-    this.#known.at = performance.now();
-    const found = await (this.#proxy ? this.#targetsForProxy() : addressesOf(this.#host));
+    this.#known.at = this.#io.now();
+    const found = await (this.#proxy ? this.#targetsForProxy() : addressesOf(this.#io, this.#host));
     const addresses = String(found.toSorted());
     if (addresses !== this.#known.addresses)
-      this.#known = { ...this.#known, addresses, since: performance.now() };
+      this.#known = { ...this.#known, addresses, since: this.#io.now() };
     return found;
   }
 
   /** Leaves a name that the operator has written to the proxy. For any other, it could choose an address that is refused here. */
   async #targetsForProxy(): Promise<string[]> {
     if (this.#server.named !== 'unlisted') return [this.#host];
-    return addressesOf(this.#host).catch((error: NodeJS.ErrnoException) => {
+    return addressesOf(this.#io, this.#host).catch((error: NodeJS.ErrnoException) => {
       const message = `the origin refers to ${this.url.hostname}, whose address this PoP cannot check (${error.code}): name it in \`follow\`, so that the proxy looks it up`;
       throw new PresageError('ORIGIN_REDIRECT', message, { proxyStatus: 'dns_error' }, error);
     });
@@ -106,7 +108,7 @@ export class OriginDialer {
   async #addresses(): Promise<string[]> {
     const addresses = await this.#lookUp();
     const allowed = this.#server.named === 'unlisted' ? addresses.filter(isPublicAddress) : addresses;
-    const now = performance.now();
+    const now = this.#io.now();
     const rank = (address: string) => Math.max(now, this.#mute.get(address) ?? now);
     if (allowed.length > 0) return allowed.toSorted((a, b) => rank(a) - rank(b));
     const message = `the origin refers to ${this.url.hostname}, which has no public address: name it in \`follow\` to allow that`;
@@ -119,13 +121,13 @@ export class OriginDialer {
     const port = portOf(this.url);
     const plain = this.#proxy
       ? await this.#proxy.tunnel(address, port, signal)
-      : connect({ host: address, port });
+      : this.#io.connect(address, port);
     signal.addEventListener('abort', () => plain.destroy());
     if (!this.#proxy) await once(plain.on('error', ignore), 'connect', { signal });
     plain.setNoDelay().setKeepAlive(true, PROBE_MS);
     const socket = isSecure ? await this.#secure(plain, protocol, signal) : plain;
     // Mark an address that closes without a byte. A port forwarder accepts connections even if its server is down.
-    const closed = () => socket.bytesRead === 0 && this.#mute.set(address, performance.now() + MUTE_MS);
+    const closed = () => socket.bytesRead === 0 && this.#mute.set(address, this.#io.now() + MUTE_MS);
     return socket.once('end', closed).once('error', closed);
   }
 
@@ -135,7 +137,7 @@ export class OriginDialer {
     if (ca) this.#authorities ??= createSecureContext({ ca: named ? [ca, ...trustSystem()] : ca });
     const secureContext = this.#authorities ?? systemContext();
     const session = this.#sessions.get(protocol);
-    const socket = connectTls({
+    const socket = this.#io.secure({
       socket: plain,
       // The certificate must name the origin, which may differ from Host. SNI allows no addresses (RFC 6066 §3).
       host,
@@ -165,6 +167,7 @@ export class OriginDialer {
  * tries the next.
  */
 function race(
+  loop: EventLoop,
   lookedUp: Promise<string[]>,
   open: (address: string, signal: AbortSignal) => Promise<Socket>,
   deadline: AbortSignal,
@@ -172,17 +175,17 @@ function race(
   const { promise, resolve, reject } = Promise.withResolvers<Socket>();
   const pending = new Set<AbortController>();
   let untried: string[] = [];
-  let stagger: NodeJS.Timeout | undefined;
+  let stagger: Timer | undefined;
   let firstError: unknown;
   /** It tells the operator more than the refusal or silence of another address. */
   let tlsError: unknown;
   const stop = () => {
-    clearTimeout(stagger);
+    loop.cancel(stagger);
     for (const attempt of pending) attempt.abort();
     pending.clear();
   };
   const tryNext = () => {
-    clearTimeout(stagger);
+    loop.cancel(stagger);
     const address = untried.shift();
     if (address === undefined || deadline.aborted) {
       if (pending.size === 0) reject(tlsError ?? firstError);
@@ -203,7 +206,7 @@ function race(
         tryNext();
       },
     );
-    stagger = setTimeout(tryNext, STAGGER_MS);
+    stagger = loop.timer(STAGGER_MS, tryNext);
   };
   deadline.addEventListener('abort', () => {
     stop();
@@ -219,9 +222,9 @@ function race(
 }
 
 /** Returns the addresses of a host in the order of the system, but with alternating families (RFC 8305 §4). */
-async function addressesOf(host: string): Promise<string[]> {
+async function addressesOf(io: Io, host: string): Promise<string[]> {
   if (isIP(host)) return [host];
-  const families = Map.groupBy(await lookup(host, { all: true }), ({ family }) => family);
+  const families = Map.groupBy(await io.lookup(host), ({ family }) => family);
   return [...families.values()]
     .flatMap((own) => own.map(({ address }, rank) => ({ address, rank })))
     .sort((a, b) => a.rank - b.rank)

@@ -1,6 +1,7 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { CHUNK_BYTES, PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { decompress } from '../../platform/compression.ts';
+import { systemIo } from '../../platform/io.ts';
 import { pooledCopy } from '../../platform/piece-pool.ts';
 import { Gatherer } from '../messages/gatherer.ts';
 
@@ -94,7 +95,7 @@ export class FrameReader {
     if (length > CHUNK_BYTES) throw new PresageError('WIRE_TOO_LARGE', `a frame of ${length} bytes`);
     this.#left = length;
     if (kind === 'piece') {
-      this.#payload = Gatherer.ofPiece(length, {
+      this.#payload = Gatherer.ofPiece(length, systemIo, {
         take: (piece) => this.#sink.received(response, kind, piece),
       });
       return;

@@ -3,6 +3,7 @@ import { expect, it, vi } from 'vitest';
 import { Gatherer } from '../../../node/http/messages/gatherer.ts';
 import { ACCEPTANCE, FrameReader, frameHeader } from '../../../node/http/transfer/link-frames.ts';
 import { compress } from '../../../node/platform/compression.ts';
+import { systemIo } from '../../../node/platform/io.ts';
 import { recycle } from '../../../node/platform/piece-pool.ts';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 
@@ -15,7 +16,7 @@ it('A gatherer passes on all bytes in order, and only to a reader that waits', (
   fc.assert(
     fc.property(steps, (played) => {
       let [added, taken, isWaiting, isEnding] = [0, 0, true, false];
-      const gatherer = new Gatherer(PATTERN.length, {
+      const gatherer = new Gatherer(PATTERN.length, systemIo, {
         isWaiting: () => isWaiting,
         take(piece) {
           expect(isWaiting || isEnding).toBe(true);

@@ -1,9 +1,9 @@
-import { VirtualMachine } from './machine.ts';
 import './zlib.ts';
 import type { KeyObject } from 'node:crypto';
 import type { Membership } from '../../../node/cluster/files.ts';
 import type { Identity } from '../../../node/cluster/identity.ts';
 import type { Config } from '../../../node/config/config.ts';
+import { openOrigins } from '../../../node/daemon/origins.ts';
 import { type OnClose, type Pop, startPop } from '../../../node/daemon/pop.ts';
 import { type ShutdownPhase, shutdown } from '../../../node/daemon/shutdown.ts';
 import type { Network } from '../../../node/p2p/network/network.ts';
@@ -19,6 +19,7 @@ import type { PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import type { PopEvent } from '../../../protocol/core/ports/events.ts';
 import { type Random, seededRandom } from '../../../protocol/core/ports/random.ts';
+import { NO_TRACER } from '../../../protocol/core/ports/tracer.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { VirtualAuthority } from './authority.ts';
 import { type OpenBlobs, VirtualBlobs } from './blobs.ts';
@@ -26,10 +27,13 @@ import { ask, type ClientRequest, type ClientResponse, type Connections } from '
 import { lifeClock, ProcessLife, type VirtualClock } from './clock.ts';
 import { type DiskConditions, VirtualDatabase } from './database.ts';
 import { VirtualDisk } from './disk.ts';
+import { VirtualMachine } from './machine.ts';
 import { RecentLog, SimulatedMetrics } from './metrics.ts';
 import type { Tampering } from './network.ts';
 import { judged, type VirtualOrigin } from './origin.ts';
 import { type PlannerTamperings, type SharedWork, simulatedPlanner } from './planner.ts';
+import type { Servers } from './server.ts';
+import { VirtualIo } from './sockets.ts';
 import { virtualTransfers } from './transfers.ts';
 
 /** Keys and signed documents that the operator installs on a PoP. */
@@ -66,7 +70,7 @@ export interface SimulatedPopOptions {
   readonly config: Config;
   readonly clock: VirtualClock;
   readonly network: SimulatedNetwork;
-  readonly origin: Pick<VirtualOrigin, 'client'>;
+  readonly origin: Servers | Pick<VirtualOrigin, 'client'>;
   /** By default, each PoP has its own. */
   readonly authority?: VirtualAuthority;
   readonly work: SharedWork;
@@ -116,6 +120,7 @@ export class SimulatedPop {
   readonly #options: SimulatedPopOptions;
   #life = new ProcessLife();
   #connections: Connections = new Map();
+  #io: VirtualIo | undefined;
   #pop: Pop | undefined;
   #world: World | undefined;
   #phases: ShutdownPhase[] = [];
@@ -213,6 +218,14 @@ export class SimulatedPop {
       this.#world,
       () => (blobs?.memoryBytes ?? 0) + metrics.used('store.backlog') + metrics.used('compression.memory'),
     );
+    this.#io = new VirtualIo(
+      index,
+      virtual,
+      life,
+      'serverAt' in origin ? origin : { serverAt: () => undefined },
+      () => this.machine.hold({ files: 1 }),
+    );
+    const origins = openOrigins(config, this.#world, NO_TRACER, this.#io, this.machine.filesLimit);
     const set = new DiskSet([config.storage.budget]);
     const pop = await startPop(
       config,
@@ -241,8 +254,8 @@ export class SimulatedPop {
           return blobs;
         },
         openDisk: async (name) => (name === 'witness' ? this.witness : this.disk).open(disk),
-        origin: judged(origin.client(clock), clock),
-        openOrigin: () => origin.client(clock),
+        origin: 'client' in origin ? judged(origin.client(clock), clock) : origins.client,
+        openOrigin: 'client' in origin ? () => origin.client(clock) : origins.openApart,
         countries: undefined,
         connect: async (known, operator) => {
           const made = network.join(index, this.certificate, life, {
@@ -312,6 +325,7 @@ export class SimulatedPop {
   #end(silently: boolean): void {
     this.#up = false;
     this.#life.end();
+    this.#io?.end();
     this.#pop = undefined;
     this.#options.network.leave(this.id, silently);
   }

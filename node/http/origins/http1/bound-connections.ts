@@ -1,4 +1,5 @@
 import type { Limit } from '../../../../protocol/core/ports/metrics.ts';
+import type { EventLoop, Timer } from '../../../platform/io.ts';
 import type { SignIn } from '../../messages/sign-in.ts';
 import type { OriginConnection } from './connection.ts';
 
@@ -9,17 +10,19 @@ interface Idle {
   readonly connection: OriginConnection;
   readonly signIn: SignIn;
   readonly close: () => void;
-  readonly late: NodeJS.Timeout | undefined;
+  readonly late: Timer | undefined;
 }
 
 /** The idle connections to one origin that each belong to a sign-in. They end with the connection of their client. */
 export class BoundConnections {
   readonly #limit: Limit;
+  readonly #loop: EventLoop;
   /** By the id of the sign-in, least recently used first. */
   readonly #idle = new Map<string, Idle>();
 
-  constructor(limit: Limit) {
+  constructor(limit: Limit, loop: EventLoop) {
     this.#limit = limit;
+    this.#loop = loop;
   }
 
   get size(): number {
@@ -36,7 +39,7 @@ export class BoundConnections {
     this.#idle.get(signIn.id)?.close();
     if (this.#idle.size >= this.#limit.max) this.#evict();
     signIn.ended.addEventListener('abort', close);
-    const late = signIn.lasts ? undefined : setTimeout(close, LEG_MS).unref();
+    const late = signIn.lasts ? undefined : this.#loop.timer(LEG_MS, close).unref();
     this.#idle.set(signIn.id, { connection, signIn, close, late });
   }
 
@@ -46,7 +49,7 @@ export class BoundConnections {
     if (!idle) return undefined;
     this.#idle.delete(id);
     idle.signIn.ended.removeEventListener('abort', idle.close);
-    clearTimeout(idle.late);
+    this.#loop.cancel(idle.late);
     return idle.connection;
   }
 

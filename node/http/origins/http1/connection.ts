@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import { PresageError } from '../../../../protocol/core/errors.ts';
+import type { EventLoop, Timer } from '../../../platform/io.ts';
 import { readIntoSharedBuffer, useLongReads } from '../../messages/shared-buffer.ts';
 import { hasConnectionToken, type SignIn } from '../../messages/sign-in.ts';
 import { mayRepeat, type PendingCall } from './pending-call.ts';
@@ -24,15 +25,16 @@ export interface ConnectionOwner {
 
 /** An HTTP/1.1 connection to an origin. It serves one request at a time, and closes if its state is uncertain. */
 export class OriginConnection implements ResponseSink {
-  /** Times of `performance.now`. */
-  readonly openedAt = performance.now();
-  releasedAt = this.openedAt;
+  /** Times of `EventLoop.now`. */
+  readonly openedAt: number;
+  releasedAt: number;
   /** Idle time that the origin has last stated, ms. */
   statedIdleMs: number | undefined;
   /** The only sign-in whose requests the connection may carry. */
   readonly signIn: SignIn | undefined;
   readonly #socket: Socket;
   readonly #owner: ConnectionOwner;
+  readonly #loop: EventLoop;
   /** Leaves the socket as it was before this object took it. */
   readonly #detach: () => void;
   #call: PendingCall | undefined;
@@ -51,14 +53,17 @@ export class OriginConnection implements ResponseSink {
   /** The trailers of a challenge that has overtaken the upload. It ends with the upload, to save the connection. */
   #heldEnd: readonly string[] | undefined;
   /** Runs out if the head is late. Between requests, it runs out without effect. */
-  #timer: { readonly ms: number; readonly timeout: NodeJS.Timeout } | undefined;
+  #timer: { readonly ms: number; readonly timeout: Timer } | undefined;
   #awaitsHead = false;
   #readsLong = false;
 
-  constructor(socket: Socket, owner: ConnectionOwner, signIn: SignIn | undefined) {
+  constructor(socket: Socket, owner: ConnectionOwner, loop: EventLoop, signIn: SignIn | undefined) {
+    this.openedAt = loop.now();
+    this.releasedAt = this.openedAt;
     this.signIn = signIn;
     this.#socket = socket;
     this.#owner = owner;
+    this.#loop = loop;
     const stopReading = readIntoSharedBuffer(socket, (inbox, length) =>
       this.#received(inbox.subarray(0, length)),
     );
@@ -90,7 +95,7 @@ export class OriginConnection implements ResponseSink {
     this.#call = call;
     this.#parser = new ResponseParser(method === 'HEAD', this, upgrade);
     this.#requests += 1;
-    this.#sentAt = performance.now();
+    this.#sentAt = this.#loop.now();
     this.#persists = persists;
     this.#awaitHead(headersTimeout);
     call.connection = this;
@@ -127,7 +132,7 @@ export class OriginConnection implements ResponseSink {
       this.#persists &&= head.persists && (this.signIn?.lasts !== false || this.#isChallenged);
       this.statedIdleMs = head.idleMs;
     }
-    this.#call?.head(head, performance.now() - this.#sentAt);
+    this.#call?.head(head, this.#loop.now() - this.#sentAt);
   }
 
   data(piece: Buffer): void {
@@ -168,7 +173,7 @@ export class OriginConnection implements ResponseSink {
     this.#call = undefined;
     this.#parser = undefined;
     this.#stopUpload?.();
-    clearTimeout(this.#timer?.timeout);
+    this.#loop.cancel(this.#timer?.timeout);
     this.#socket.destroy();
     this.#owner.closed(this);
     call?.fail(error ?? terminated(), isReuseFailure);
@@ -195,7 +200,7 @@ export class OriginConnection implements ResponseSink {
   /** Gives the socket to a tunnel, with the bytes that have followed the head. */
   #handOver(early: Buffer): void {
     const socket = this.#socket;
-    clearTimeout(this.#timer?.timeout);
+    this.#loop.cancel(this.#timer?.timeout);
     this.#owner.closed(this);
     this.#detach();
     socket
@@ -207,7 +212,7 @@ export class OriginConnection implements ResponseSink {
   #release(): void {
     if (!this.#persists || this.isClosed) this.destroy();
     else {
-      this.releasedAt = performance.now();
+      this.releasedAt = this.#loop.now();
       this.#socket.unref().resume();
       this.#owner.released(this);
     }
@@ -220,7 +225,7 @@ export class OriginConnection implements ResponseSink {
   /** Whether a 408 may have ended an idle connection, while a request that can be repeated was on its way. */
   #isFarewell({ persists, fields }: ParsedResponseHead): boolean {
     const staysOpen = persists && fields.includes('connection');
-    const mayCross = this.#requests > 1 && performance.now() - this.#sentAt < CROSSING_MS;
+    const mayCross = this.#requests > 1 && this.#loop.now() - this.#sentAt < CROSSING_MS;
     return !staysOpen && mayCross && this.#call !== undefined && mayRepeat(this.#call.request);
   }
 
@@ -243,8 +248,8 @@ export class OriginConnection implements ResponseSink {
     this.#awaitsHead = true;
     if (this.#timer?.ms === ms) this.#timer.timeout.refresh();
     else {
-      clearTimeout(this.#timer?.timeout);
-      this.#timer = { ms, timeout: setTimeout(this.#timedOut, ms).unref() };
+      this.#loop.cancel(this.#timer?.timeout);
+      this.#timer = { ms, timeout: this.#loop.timer(ms, this.#timedOut).unref() };
     }
   }
 

@@ -1,5 +1,6 @@
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import { PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
+import type { EventLoop } from '../../../platform/io.ts';
 import { ownCopy, pooledCopy } from '../../../platform/piece-pool.ts';
 import { Gatherer } from '../../messages/gatherer.ts';
 import { SAFE_METHODS } from '../../messages/messages.ts';
@@ -42,6 +43,7 @@ export class PendingCall {
     | undefined;
   /** Set together with a head that switches protocols. */
   tunnel: Tunnel | undefined;
+  readonly #loop: EventLoop;
   readonly #result: CallResult;
   readonly #trailers: RawResponse['trailers'] = Object.create(null);
   #head: ParsedResponseHead | undefined;
@@ -57,8 +59,9 @@ export class PendingCall {
   #isComplete = false;
   #failure: Error | undefined;
 
-  constructor(request: PooledCall, result: CallResult) {
+  constructor(request: PooledCall, loop: EventLoop, result: CallResult) {
     this.request = request;
+    this.#loop = loop;
     this.#result = result;
     request.body?.on('error', ignore);
     request.signal?.addEventListener('abort', this.#abort);
@@ -117,7 +120,7 @@ export class PendingCall {
     else {
       // Let the reader take the gathered bytes first, so that it need not fetch them again.
       this.#gatherer.end();
-      setImmediate(() => this.#stream?.destroy(this.#failure));
+      this.#loop.immediate(() => this.#stream?.destroy(this.#failure));
     }
   }
 
@@ -150,7 +153,10 @@ export class PendingCall {
     this.#stream = stream;
     if (this.request.isForStore) stream.shortenPieces = () => this.#shortenPieces();
     if (isGathered)
-      this.#gatherer = new Gatherer(length, { take: this.#push, isWaiting: () => this.#unreadBytes === 0 });
+      this.#gatherer = new Gatherer(length, this.#loop, {
+        take: this.#push,
+        isWaiting: () => this.#unreadBytes === 0,
+      });
     this.#flush();
     return this.#failure ? stream.destroy(this.#failure) : stream;
   }

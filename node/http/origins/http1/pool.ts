@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import { codeOf, PresageError } from '../../../../protocol/core/errors.ts';
 import type { Clock } from '../../../../protocol/core/ports/clock.ts';
 import type { Limit } from '../../../../protocol/core/ports/metrics.ts';
+import type { EventLoop, Timer } from '../../../platform/io.ts';
 import type { RawResponse } from '../../messages/origin-call.ts';
 import { hasConnectionToken } from '../../messages/sign-in.ts';
 import { BoundConnections } from './bound-connections.ts';
@@ -56,6 +57,7 @@ export class Http1Pool implements ConnectionOwner {
   readonly #dialer: Dialer;
   readonly #lifetimes: Lifetimes;
   readonly #clock: Clock;
+  readonly #loop: EventLoop;
   readonly #open = new Set<OriginConnection>();
   readonly #dialing = new Set<PendingCall>();
   /** The last one to be released is the first to be used, so that surplus ones expire. */
@@ -66,16 +68,17 @@ export class Http1Pool implements ConnectionOwner {
   /** The connections on which the origin has sent nothing yet, oldest first. */
   readonly #unheard = new Set<OriginConnection>();
   #reads = 0;
-  #sweep: NodeJS.Timeout | undefined;
+  #sweep: Timer | undefined;
   /** Monotonic ms. */
   #waryUntil = Number.NEGATIVE_INFINITY;
   #isClosing = false;
 
-  constructor(dialer: Dialer, lifetimes: Lifetimes, clock: Clock, bound: Limit) {
-    this.bound = new BoundConnections(bound);
+  constructor(dialer: Dialer, lifetimes: Lifetimes, clock: Clock, loop: EventLoop, bound: Limit) {
+    this.bound = new BoundConnections(bound, loop);
     this.#dialer = dialer;
     this.#lifetimes = lifetimes;
     this.#clock = clock;
+    this.#loop = loop;
   }
 
   /** Throws at once if the request is aborted or invalid. */
@@ -86,7 +89,7 @@ export class Http1Pool implements ConnectionOwner {
     const { promise: response, resolve, reject } = Promise.withResolvers<RawResponse>();
     const onNewConnection = (): void => {
       const serialized = serialize(request, signIn !== undefined);
-      void this.#dial(new PendingCall(request, { resolve, reject }), serialized);
+      void this.#dial(new PendingCall(request, this.#loop, { resolve, reject }), serialized);
     };
     const isWary = !isRepeatable && this.#clock.monotonic() < this.#waryUntil;
     // Use a one-off connection for an NTLM or Negotiate token from a rule or secret, which authenticates all of it.
@@ -95,7 +98,7 @@ export class Http1Pool implements ConnectionOwner {
       return response;
     }
     const serialized = serialize(request, true);
-    const call = new PendingCall(request, {
+    const call = new PendingCall(request, this.#loop, {
       resolve,
       reject: (error, isReuseFailure) => {
         if (isReuseFailure && isRepeatable) return onNewConnection();
@@ -110,7 +113,7 @@ export class Http1Pool implements ConnectionOwner {
 
   #queue(queued: Queued): void {
     // Send after the event loop has read the idle connections, which may have ended or received stray bytes.
-    if (this.#queued.push(queued) === 1) setImmediate(this.#sendQueued);
+    if (this.#queued.push(queued) === 1) this.#loop.immediate(this.#sendQueued);
   }
 
   heard(connection: OriginConnection): void {
@@ -124,7 +127,7 @@ export class Http1Pool implements ConnectionOwner {
     else if (this.#hasExpired(connection, connection.releasedAt)) connection.destroy();
     else this.#idle.push(connection);
     this.#useIdle();
-    this.#sweep ??= setTimeout(this.#closeExpired, SWEEP_MS).unref();
+    this.#sweep ??= this.#loop.timer(SWEEP_MS, this.#closeExpired).unref();
   }
 
   closed(connection: OriginConnection): void {
@@ -150,7 +153,7 @@ export class Http1Pool implements ConnectionOwner {
   }
 
   readonly #sendQueued = (): void => {
-    const now = performance.now();
+    const now = this.#loop.now();
     for (const queued of this.#queued.splice(0)) {
       const { call, serialized, idleMs } = queued;
       if (call.hasFailed) continue;
@@ -165,11 +168,11 @@ export class Http1Pool implements ConnectionOwner {
   #useIdle(): void {
     for (const { idleMs, requeue } of this.#stuck) {
       const spare = this.#idle.at(-1 - this.#queued.length);
-      if (!spare || this.#hasExpired(spare, performance.now(), idleMs)) break;
+      if (!spare || this.#hasExpired(spare, this.#loop.now(), idleMs)) break;
       requeue();
     }
     for (const connection of this.#unheard) {
-      if (this.#idle.length <= this.#queued.length || performance.now() - connection.openedAt < STUCK_MS)
+      if (this.#idle.length <= this.#queued.length || this.#loop.now() - connection.openedAt < STUCK_MS)
         return;
       this.#unheard.delete(connection);
       this.#idle[0]?.destroy();
@@ -197,7 +200,7 @@ export class Http1Pool implements ConnectionOwner {
   }
 
   readonly #closeExpired = (): void => {
-    const now = performance.now();
+    const now = this.#loop.now();
     for (const connection of this.#idle.filter((one) => this.#hasExpired(one, now))) connection.destroy();
     for (const connection of this.#idle.slice(0, -IDLE_MAX)) connection.destroy();
     this.#useIdle();
@@ -218,16 +221,17 @@ export class Http1Pool implements ConnectionOwner {
         this.#queue(queued);
       },
     };
-    const stuck = setTimeout(() => {
+    const markStuck = (): void => {
       if (entry) this.#stuck.add(entry);
       this.#useIdle();
-    }, STUCK_MS).unref();
+    };
+    const stuck = this.#loop.timer(STUCK_MS, markStuck).unref();
     const leave = (): void => {
-      clearTimeout(stuck);
+      this.#loop.cancel(stuck);
       if (entry) this.#stuck.delete(entry);
       this.#dialing.delete(call);
     };
-    const until = performance.now() + call.request.headersTimeout;
+    const until = this.#loop.now() + call.request.headersTimeout;
     this.#dialing.add(call);
     for (; ; attempt = new AbortController()) {
       const reads = this.#reads;
@@ -238,7 +242,7 @@ export class Http1Pool implements ConnectionOwner {
       } catch (error) {
         if (isRequeued) break;
         const isBusy = codeOf(error) === 'ORIGIN_TIMEOUT' && this.#reads > reads;
-        if (isBusy && !call.hasFailed && performance.now() < until) continue;
+        if (isBusy && !call.hasFailed && this.#loop.now() < until) continue;
         call.fail(error);
       }
       break;
@@ -247,7 +251,7 @@ export class Http1Pool implements ConnectionOwner {
   }
 
   #connected(socket: Socket, { request }: PendingCall): OriginConnection {
-    const connection = new OriginConnection(socket, this, request.signIn);
+    const connection = new OriginConnection(socket, this, this.#loop, request.signIn);
     this.#open.add(connection);
     this.#unheard.add(connection);
     return connection;
