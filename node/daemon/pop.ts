@@ -224,7 +224,7 @@ export async function startPop(
   fetchTimes.roundTripTo = (pop) => connections.peers.roundTripMs(pop, 'without-stalls');
   fetchTimes.isFailing = (id) => {
     const site = sites.ofId(id);
-    return site !== undefined && (origin.conditionOf?.(mainOriginsOf(site)) ?? 'well') !== 'well';
+    return site !== undefined && origin.conditionOf(mainOriginsOf(site)) !== 'well';
   };
 
   const capacity = new Capacity(

@@ -57,7 +57,7 @@ export class FuzzedCluster {
       speed: drawn.speed,
       logLines: 50,
       happened: () => undefined,
-      origin: new VirtualOrigin(drawn.resources, random, drawn.origin),
+      origin: new VirtualOrigin(clock, drawn.resources, random, drawn.origin),
     };
     const [first, second] = credentialsOf(2, 2, charterOf(EPOCH_MS, drawn.speed));
     this.victim = new SimulatedPop({ ...common, index: 0, credentials: first! });

@@ -50,6 +50,8 @@ const edge = new Edge(
       fetch: async () => {
         throw new PresageError('ORIGIN_UNREACHABLE');
       },
+      conditionOf: () => 'well',
+      share: () => undefined,
       close: async () => undefined,
     },
     markers: virtualMarkers(),

@@ -79,7 +79,7 @@ export class SiteReporter {
           rates: valuesOf(ratesOf(site)),
           isOriginFailing:
             measurements.latest.downSites.includes(site) ||
-            (origins !== undefined && (origin.conditionOf?.(origins) ?? 'well') !== 'well'),
+            (origins !== undefined && origin.conditionOf(origins) !== 'well'),
           failure: failure
             ? {
                 what: describeFailure(failure).slice(0, SENTENCE_MAX),

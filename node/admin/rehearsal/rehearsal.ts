@@ -288,7 +288,7 @@ class Run {
         how === 'refetch' &&
         verdict === 'unknown' &&
         next.origins &&
-        (deps.origin.conditionOf?.(next.origins) ?? 'well') !== 'well'
+        deps.origin.conditionOf(next.origins) !== 'well'
       )
         verdict = { before: `${play.status} from the cache`, after: 'an error from the failing origin' };
       if (typeof verdict !== 'string') this.#found(scene, verdict);

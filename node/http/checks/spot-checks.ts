@@ -227,7 +227,7 @@ export class SpotChecks implements Chooser {
       effectiveRules.settings.originAuth?.kind === 'registry' || this.#fills.pauses.has(key16);
     const isPaused = this.#context.background.of({ site, effectiveRules }).pausedMs > 0;
     if (isRationed || isPaused || namedHashOf(key)) return false;
-    if ((origin.conditionOf?.(originsOf(site, effectiveRules.settings)) ?? 'well') !== 'well') return false;
+    if (origin.conditionOf(originsOf(site, effectiveRules.settings)) !== 'well') return false;
     if (this.#budget.available(now) < 1) return false;
     const own = this.#networks.get(client.prefixHash) ?? new TokenBucket(NETWORK_RATE, now);
     this.#networks.set(client.prefixHash, own);

@@ -76,8 +76,7 @@ export class Renewals {
     const { stored } = stale;
     const origins = originsOf(resolved.site, resolved.effectiveRules.settings);
     const hangs =
-      this.#parts.fills.records.get(resolved.key16).overdue ||
-      deps.origin.conditionOf?.(origins) === 'hanging';
+      this.#parts.fills.records.get(resolved.key16).overdue || deps.origin.conditionOf(origins) === 'hanging';
     if (!hangs || !stalePolicy.allows(stored, request.lines)) return undefined;
     const ruled = clientRequest(context, exchange);
     const isPersonal = carriesSession(stripsCookies(resolved) ? withoutCookies(ruled) : ruled, stored.names);

@@ -87,12 +87,12 @@ export type Condition = 'well' | 'failing' | 'hanging';
  */
 export interface OriginClient {
   fetch(request: OriginRequest): Promise<OriginResponse>;
-  /** See `OriginHealth.conditionOf`. If absent, all origins count as well. */
-  conditionOf?(origins: readonly string[]): Condition;
+  /** See `OriginHealth.conditionOf`. */
+  conditionOf(origins: readonly string[]): Condition;
   /**
    * Shares the limit of connections with clients in other threads, and returns their options. Returns `undefined` if all
    * requests must come from this one, because they are traced.
    */
-  share?(counts: SharedCounts): OriginOptions | undefined;
+  share(counts: SharedCounts): OriginOptions | undefined;
   close(): Promise<void>;
 }

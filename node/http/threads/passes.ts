@@ -51,7 +51,7 @@ export class ThreadPasses {
     // The main thread logs each outage once.
     const health = new OriginHealth({ clock, log: { ...log, info: log.debug, error: log.debug } });
     this.#origin = createOrigin(origin, { clock, log, metrics, health });
-    this.#origin.share?.({
+    this.#origin.share({
       add: (server, change) => {
         this.#active += change;
         fetches.add(server, change);

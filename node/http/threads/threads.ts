@@ -73,7 +73,7 @@ export class HttpThreads implements ListenerGroup {
       uplink: { memory: edge.context.uplink.memory, offsetMs: clockOffsetMs(deps.clock.monotonic()) },
       clientKey: edge.clients.key,
       store,
-      origin: deps.origin.share?.(countsOf(quotas.fetches, threads)),
+      origin: deps.origin.share(countsOf(quotas.fetches, threads)),
     };
     edge.encodings.shared = new SharedForms(settings.forms);
     edge.fills.shared = countsOf(quotas.fills, threads);

@@ -50,7 +50,7 @@ export class CompromisedCluster {
     this.charter = charterOf(600_000, 1, site);
     this.resource = { ...this.#resourceOf(STALE_HOST), ...resource };
     this.other = this.#resourceOf(STRICT_HOST);
-    this.origin = new VirtualOrigin([this.resource, this.other], random, { ...delays, failures: 0 });
+    this.origin = new VirtualOrigin(clock, [this.resource, this.other], random, { ...delays, failures: 0 });
     const links = new VirtualNetwork(new CoalescingClock(clock), random, {
       ...delays,
       loss: 0,

@@ -101,7 +101,7 @@ export class Scenario {
     this.#draws = draws;
     const clock = this.#clock;
     const { resources } = drawn;
-    const origin = new VirtualOrigin(resources, draws.apart().random, drawn.origin);
+    const origin = new VirtualOrigin(clock, resources, draws.apart().random, drawn.origin);
     const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, drawn.network);
     const byId = (id: string) => this.#pops.find((pop) => pop.id === id && !drawn.liars.has(pop.index));
     this.#network = new ClusterNetwork(links, {

@@ -3,7 +3,7 @@ import { summarize } from '../../../node/admin/monitor/checks.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { MAX_BODY_BYTES, tagOf } from '../../../protocol/core/ports/entries.ts';
 import { shadowKey } from '../../../protocol/sites/shadow-rules.ts';
-import { type Asking, originOf, type Page, siteOf } from '../../integration/http/checks/crowd.ts';
+import { type Asking, askingOf, type Page, siteOf } from '../../integration/http/checks/crowd.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
 import { DistantCluster, FAR, NEAR } from './world.ts';
 
@@ -15,13 +15,10 @@ afterEach(() => cluster.stop());
 
 async function start(toml: string, respond: (request: Asking) => Page): Promise<void> {
   cluster = await DistantCluster.start({ trial: siteOf(`${toml}\ntrial = true`).trial! }, 'on');
-  for (const pop of POPS) {
-    const { origin, clock } = cluster.running(pop).edge.core.context.deps;
-    Object.assign(
-      origin,
-      originOf(() => clock.now(), respond),
-    );
-  }
+  cluster.origin.handler = ({ target, headers: sent }) => {
+    const { body, status = 200, headers } = respond(askingOf(target, sent));
+    return { status, headers: { 'content-type': 'text/html', ...headers }, body };
+  };
 }
 
 /** Reads five pages 22 times at each of the PoPs. Each PoP has readers of one address and language. */

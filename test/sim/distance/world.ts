@@ -1,14 +1,9 @@
-import { Readable } from 'node:stream';
 import { type Config, loadConfig } from '../../../node/config/config.ts';
 import type { Pop } from '../../../node/daemon/pop.ts';
-import { ownResponse } from '../../../node/http/origins/bodies.ts';
-import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
 import type { Fields } from '../../../node/http/semantics/fields.ts';
 import { contentRange, parseRanges } from '../../../node/http/semantics/ranges.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
-import { PresageError } from '../../../protocol/core/errors.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Acknowledged } from '../../../protocol/purge/notices/acknowledgments.ts';
 import { addressIn, charterOf, credentialsOf, readRevocations, STALE_HOST } from '../cluster/operator.ts';
 import { SIMULATED_ACME } from '../world/authority.ts';
@@ -19,6 +14,7 @@ import { bodyOf } from '../world/origin.ts';
 import { SharedWork } from '../world/planner.ts';
 import { SimulatedPop } from '../world/pop.ts';
 import { SeededDraws } from '../world/random.ts';
+import { type Handler, pause, type Reply, type ServerRequest, VirtualServer } from '../world/server.ts';
 
 /** The PoPs. The first is beside the origin, and the other two are near each other. */
 export const [NEAR, FAR, NEIGHBOR] = [0, 1, 2];
@@ -55,8 +51,10 @@ export interface Options {
 
 /** Three PoPs and an origin at fixed distances, on virtual time. */
 export class DistantCluster {
-  /** What the origin does, and has done. It sends a body only as far as it is read. */
+  /** What the origin does, and has done. */
   readonly origin = {
+    /** Responds in place of all that follows. */
+    handler: undefined as Handler | undefined,
     state: 'up' as 'up' | 'down' | 'failing' | 'slow' | 'personal',
     cacheControl: 'max-age=3600',
     /** The version of all files, which is also their ETag. */
@@ -78,7 +76,7 @@ export class DistantCluster {
     faultOf: (_pop: number): { delayMs?: number; status?: number; stallMs?: number; cutMs?: number } => ({}),
     requests: 0,
     bytes: 0,
-    /** Responses that are neither read to their end nor closed. */
+    /** Responses that are neither sent to their end nor closed. */
     open: 0,
     /** The PoP and the header fields of the last request. */
     last: undefined as { readonly pop: number; readonly headers: Fields } | undefined,
@@ -90,6 +88,7 @@ export class DistantCluster {
   readonly network: ClusterNetwork;
   readonly #clock = new VirtualClock();
   readonly #pops: SimulatedPop[];
+  readonly #usedConnections = new Set<number>();
 
   private constructor(site: Partial<Site>, ownRequests: 'on' | 'off', options: Options) {
     const { mirror, audit = 0, further = 0, sent, location } = options;
@@ -131,6 +130,7 @@ export class DistantCluster {
       sent?.(to, protocol, bytes, true);
       return bytes;
     };
+    const origin = new VirtualServer(clock, (asked) => this.origin.handler?.(asked) ?? this.#reply(asked));
     const work = new SharedWork();
     const charter = {
       ...charterOf(SUMMARY_MS, 1, site),
@@ -144,7 +144,7 @@ export class DistantCluster {
           config: isMember(index) ? { ...config, cluster: { ...config.cluster, location: 'here' } } : config,
           clock,
           network,
-          origin: { client: (own) => this.#originOf(index, own) },
+          origin,
           work,
           random: draws.apart().random,
           disk: { minMs: 1, maxMs: 1 },
@@ -272,71 +272,62 @@ export class DistantCluster {
     for (const pop of this.#pops) pop.crash();
   }
 
-  #originOf(pop: number, clock: Clock): OriginClient {
+  async #reply({ pop, connection, target, fields }: ServerRequest): Promise<Reply | 'reset'> {
     const { origin } = this;
+    const clock = this.#clock;
     const originMs = ORIGIN_MS[placeOf(pop)] ?? 0;
-    const pause = (ms: number) => new Promise<void>((resolve) => void clock.after(ms, resolve));
-    async function* piecesOf(body: Buffer, { stallMs, cutMs }: ReturnType<typeof origin.faultOf>) {
-      if (cutMs) await pause(cutMs).then(() => Promise.reject(new PresageError('ORIGIN_UNREACHABLE')));
+    const headers = new Map(fields);
+    // An origin that is down has lost its connections, so it does not see a request on a used one.
+    if (origin.state === 'down' && this.#usedConnections.has(connection)) return 'reset';
+    this.#usedConnections.add(connection);
+    origin.requests += 1;
+    origin.last = { pop, headers: fields };
+    const { delayMs, status, stallMs, cutMs } = origin.faultOf(pop);
+    await pause(clock, delayMs ?? (origin.state === 'slow' ? 3_000 : originMs));
+    if (status) return { status };
+    if (origin.state === 'down' || origin.cutOff.includes(pop)) return 'reset';
+    if (!origin.admits(headers, pop)) return { status: 404 };
+    const page = origin.pages.get(target);
+    const whole =
+      origin.state === 'failing'
+        ? Buffer.alloc(0)
+        : page
+          ? Buffer.from(page.body)
+          : bodyAt(target, origin.version);
+    const [range] = parseRanges(headers.get('range') ?? '', whole.length) ?? [];
+    const body = whole.subarray(range?.start, range?.end);
+    async function* pieces() {
+      if (cutMs) await pause(clock, cutMs);
       let window = origin.startsSlowly ? FIRST_WINDOW_BYTES : Number.POSITIVE_INFINITY;
       for (let at = 0; at < body.length; window *= 2) {
         const piece = body.subarray(at, at + Math.min(window, PIECE_BYTES));
-        if (at === PIECE_BYTES && stallMs) await pause(stallMs);
-        if (at > 0) await pause(window <= 4 * PIECE_BYTES ? originMs - THINK_MS : origin.pieceMs);
+        if (at === PIECE_BYTES && stallMs) await pause(clock, stallMs);
+        if (at > 0) await pause(clock, window <= 4 * PIECE_BYTES ? originMs - THINK_MS : origin.pieceMs);
         at += piece.length;
-        origin.bytes += piece.length;
         yield piece;
       }
     }
-    const fetch = async ({ path, headers }: OriginRequest): Promise<OriginResponse> => {
-      const requestedAt = clock.now();
-      origin.requests += 1;
-      origin.last = { pop, headers };
-      const fault = origin.faultOf(pop);
-      await pause(fault.delayMs ?? (origin.state === 'slow' ? 3_000 : originMs));
-      if (fault.status) return ownResponse(fault.status, [], '', clock.now());
-      if (origin.state === 'down' || origin.cutOff.includes(pop))
-        throw new PresageError('ORIGIN_UNREACHABLE');
-      if (!origin.admits(new Map(headers), pop)) return ownResponse(404, [], '', clock.now());
-      const page = origin.pages.get(path);
-      const whole =
-        origin.state === 'failing'
-          ? Buffer.alloc(0)
-          : page
-            ? Buffer.from(page.body)
-            : bodyAt(path, origin.version);
-      const [range] = parseRanges(new Map(headers).get('range') ?? '', whole.length) ?? [];
-      const body = whole.subarray(range?.start, range?.end);
-      origin.open += 1;
-      const stream = Readable.from(piecesOf(body, fault), { objectMode: false }).once('close', () => {
-        origin.open -= 1;
-      });
-      return {
-        status: origin.state === 'failing' ? 503 : range ? 206 : 200,
-        headers: [
-          ...(origin.hasValidators ? [['etag', `"${page?.body.length ?? origin.version}"`] as const] : []),
-          ...(page ? [['content-type', page.type] as const] : []),
-          ...origin.fields,
-          ['accept-ranges', 'bytes'],
-          [
-            'cache-control',
-            ['failing', 'personal'].includes(origin.state) ? 'no-store' : origin.cacheControl,
-          ],
-          ...(origin.state === 'personal' ? [['set-cookie', 'id=1'] as const] : []),
-          ['content-length', String(body.length)],
-          ...(range ? [['content-range', contentRange(range, whole.length)] as const] : []),
-        ],
-        requestedAt,
-        receivedAt: clock.now(),
-        framed: true,
-        body: stream,
-        length: body.length,
-        trailers: () => [],
-      };
-    };
+    origin.open += 1;
     return {
-      fetch,
-      close: async () => undefined,
+      status: origin.state === 'failing' ? 503 : range ? 206 : 200,
+      headers: [
+        ...(origin.hasValidators ? [['etag', `"${page?.body.length ?? origin.version}"`] as const] : []),
+        ...(page ? [['content-type', page.type] as const] : []),
+        ...origin.fields,
+        ['accept-ranges', 'bytes'],
+        ['cache-control', ['failing', 'personal'].includes(origin.state) ? 'no-store' : origin.cacheControl],
+        ...(origin.state === 'personal' ? [['set-cookie', 'id=1'] as const] : []),
+        ['content-length', String(body.length)],
+        ...(range ? [['content-range', contentRange(range, whole.length)] as const] : []),
+      ],
+      body: pieces(),
+      fault: cutMs ? { at: 0, kind: 'reset' } : undefined,
+      sent(bytes) {
+        origin.bytes += bytes;
+      },
+      ended() {
+        origin.open -= 1;
+      },
     };
   }
 }

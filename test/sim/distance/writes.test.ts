@@ -1,11 +1,8 @@
-import { Readable } from 'node:stream';
 import { afterEach, describe, expect, it } from 'vitest';
-import type { OriginClient, OriginRequest } from '../../../node/http/origins/origin.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import { IS_LONG } from '../../support/programs.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
+import type { Reply, ServerRequest } from '../world/server.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR } from './world.ts';
 
 const POPS = [NEAR, FAR, NEIGHBOR];
@@ -15,46 +12,29 @@ afterEach(() => cluster.stop());
 /** Every write changes all content. */
 const origin = { version: 1, isTagFixed: false, readMs: 5, bodyMs: 0, writeStatus: 204, reads: 0 };
 
-const originOn = (clock: Clock): Pick<OriginClient, 'fetch'> => ({
-  async fetch({ method, headers }: OriginRequest) {
-    const requestedAt = clock.now();
-    const isRead = method === 'GET';
-    if (isRead) origin.reads += 1;
-    else if (origin.writeStatus < 400) origin.version += 1;
-    const etag = origin.isTagFixed ? '"same"' : `"${origin.version}"`;
-    const isCurrent = new Map(headers).get('if-none-match') === etag;
-    const body = Buffer.from(isRead && !isCurrent ? `v${origin.version}` : '');
-    const { bodyMs } = origin;
-    async function* pieces() {
-      if (isRead && bodyMs > 0) await sleep(clock, bodyMs);
-      yield body;
-    }
-    await new Promise<void>((resolve) => void clock.after(isRead ? origin.readMs : 5, resolve));
-    return {
-      status: isRead ? (isCurrent ? 304 : 200) : origin.writeStatus,
-      headers: [
-        ['etag', etag],
-        ['cache-control', 'max-age=3600'],
-      ],
-      requestedAt,
-      receivedAt: clock.now(),
-      framed: true,
-      body: Readable.from(pieces(), { objectMode: false }),
-      length: body.length,
-      trailers: () => [],
-    };
-  },
-});
+const sleep = (ms: number) => new Promise<void>((resolve) => cluster.after(ms, resolve));
+
+async function reply({ method, headers }: ServerRequest): Promise<Reply> {
+  const isRead = method === 'GET';
+  if (isRead) origin.reads += 1;
+  else if (origin.writeStatus < 400) origin.version += 1;
+  const etag = origin.isTagFixed ? '"same"' : `"${origin.version}"`;
+  const isCurrent = headers['if-none-match'] === etag;
+  const body = isRead ? `v${origin.version}` : '';
+  const { bodyMs } = origin;
+  await sleep(isRead ? origin.readMs : 5);
+  return {
+    status: isRead ? (isCurrent ? 304 : 200) : origin.writeStatus,
+    headers: { etag, 'cache-control': 'max-age=3600' },
+    body,
+    fault: isRead && bodyMs > 0 ? { at: 0, kind: 'stall', ms: bodyMs } : undefined,
+  };
+}
 
 async function start(site: Partial<Site> = {}): Promise<void> {
   Object.assign(origin, { version: 1, isTagFixed: false, readMs: 5, bodyMs: 0, writeStatus: 204, reads: 0 });
   cluster = await DistantCluster.start({ shield: 'home', ...site });
-  for (const pop of POPS) connect(pop);
-}
-
-function connect(pop: number): void {
-  const { deps } = cluster.running(pop).edge.core.context;
-  Object.assign(deps.origin, originOn(deps.clock));
+  cluster.origin.handler = reply;
 }
 
 /** Lets no more time pass than some work needs. */
@@ -122,7 +102,6 @@ describe('A write through one PoP', () => {
     cluster.crash(FAR);
     await cluster.wait(10);
     await cluster.add(FAR, 5_000);
-    connect(FAR);
     for (const pop of [FAR, NEIGHBOR]) expect(await read(pop, '/a')).toEqual(['v2']);
   });
 
@@ -138,7 +117,6 @@ describe('A write through one PoP', () => {
     await cluster.wait(10);
     expect(await read(NEIGHBOR, '/folder/a')).toEqual(['v2']);
     await cluster.add(FAR, 5_000);
-    connect(FAR);
     for (const pop of [NEIGHBOR, FAR]) expect(await read(pop, '/folder/a')).toEqual(['v3']);
   });
 
@@ -183,7 +161,6 @@ describe('A write through one PoP', () => {
       await send(FAR, 'PUT', '/a');
       await cluster.wait(2_000);
       await cluster.add(NEIGHBOR, 5_000);
-      connect(NEIGHBOR);
       expect(await read(NEIGHBOR, '/a', '/other')).toEqual(['v2', 'v1']);
     },
   );
@@ -201,11 +178,9 @@ describe('A write through one PoP', () => {
       if (end === 'crash') cluster.crash(FAR);
       await cluster.pass(5_000, end === 'crash' ? Promise.resolve() : cluster.pop(FAR).stop());
       await cluster.add(FAR, 5_000);
-      connect(FAR);
     }
     expect(purges()).toBe(0);
     await cluster.add(NEIGHBOR, 5_000);
-    connect(NEIGHBOR);
     expect(await read(NEIGHBOR, '/a', '/b', '/other')).toEqual(['v3', 'v3', 'v1']);
   });
 
@@ -216,7 +191,6 @@ describe('A write through one PoP', () => {
       cluster.running(FAR).store.replicas.catalogue.peers.holders = () => [];
       await finish(begin(FAR, 'PUT', path).then(() => cluster.pop(FAR).crash()));
       await cluster.add(FAR, 5_000);
-      connect(FAR);
       expect(await read(NEIGHBOR, path)).toEqual(current([path]));
     }
   });
@@ -234,7 +208,6 @@ describe('A write through one PoP', () => {
     await cluster.wait(2_000);
     cluster.pop(NEIGHBOR).crash();
     await cluster.add(NEIGHBOR, 5_000);
-    connect(NEIGHBOR);
     expect(await read(NEIGHBOR, path)).toEqual(current([path]));
   });
 
@@ -325,7 +298,6 @@ describe.each([
     cluster.pop(FAR).crash();
     Object.assign(cluster.pop(FAR), { diskFails: false, databaseHangs: false });
     await cluster.add(FAR, 5_000);
-    connect(FAR);
     expect(await read(FAR, '/a')).toEqual(['v2']);
   });
 

@@ -1,12 +1,8 @@
 import { hash } from 'node:crypto';
-import { Readable } from 'node:stream';
 import type { WatchState } from '../../../actors/services/indexes/watcher.ts';
 import { loadConfig } from '../../../node/config/config.ts';
-import { ownResponse } from '../../../node/http/origins/bodies.ts';
-import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Hub } from '../../support/hub.ts';
 import { addressIn, charterOf, credentialsOf, readRevocations, STALE_HOST } from '../cluster/operator.ts';
 import type { ClientRequest } from '../world/client.ts';
@@ -16,6 +12,7 @@ import { ClusterNetwork } from '../world/network.ts';
 import { SharedWork } from '../world/planner.ts';
 import { SimulatedPop } from '../world/pop.ts';
 import { SeededDraws } from '../world/random.ts';
+import { type Field, pause, type Reply, type ServerRequest, VirtualServer } from '../world/server.ts';
 
 export const HOST = STALE_HOST;
 /** Time to the first byte of the origin, ms. */
@@ -26,7 +23,7 @@ interface File {
   readonly type?: string;
   readonly cacheControl?: string;
   readonly status?: number;
-  readonly headers?: OriginResponse['headers'];
+  readonly headers?: readonly Field[];
 }
 
 interface Seen {
@@ -66,6 +63,7 @@ export class Publisher {
       cluster: { ...base.cluster, audit },
       memory: { ...base.memory, history: 8 << 20 },
     };
+    const origin = new VirtualServer(clock, (request) => this.#reply(request));
     const work = new SharedWork();
     this.pops = credentialsOf(count, count, charterOf(epochMs, 1, site)).map(
       (credentials, index) =>
@@ -75,7 +73,7 @@ export class Publisher {
           config: index === passive ? { ...config, http: { ...config.http, ownRequests: 'off' } } : config,
           clock,
           network,
-          origin: { client: (own) => this.#originOf(index, own) },
+          origin,
           work,
           random: draws.apart().random,
           disk: { minMs: 1, maxMs: 1 },
@@ -177,44 +175,33 @@ export class Publisher {
     for (const pop of this.pops) pop.crash();
   }
 
-  #originOf(pop: number, clock: Clock): OriginClient {
-    const fetch = async ({ method, path, headers }: OriginRequest): Promise<OriginResponse> => {
-      const requestedAt = clock.now();
-      await new Promise<void>((resolve) => void clock.after(ORIGIN_MS, resolve));
-      if (this.hub) {
-        const reply = this.hub.respond(method, path);
-        this.seen.push({ pop, method, path, headers: new Map(headers), status: reply.status });
-        const fields = Object.entries(reply.headers).map(([name, value = '']) => [name, value] as const);
-        return { ...ownResponse(reply.status, [], reply.text, clock.now()), headers: fields, requestedAt };
-      }
-      const sent = new Map(headers);
-      const file =
-        this.choose(path, sent) ??
-        this.files.get(path) ??
-        (path.startsWith('/files/') ? { body: path } : this.fallback);
-      const { body, type = 'text/plain', cacheControl = 'max-age=3600' }: File = file ?? { body: '' };
-      const etag = `"${hash('sha256', body)}"`;
-      const usual = method === 'PUT' ? 201 : sent.get('if-none-match') === etag ? 304 : 200;
-      const status = file ? (file.status ?? usual) : 404;
+  async #reply({ pop, method, target: path, fields }: ServerRequest): Promise<Reply> {
+    await pause(this.#clock, ORIGIN_MS);
+    const sent = new Map(fields);
+    if (this.hub) {
+      const { status, headers, text } = this.hub.respond(method, path);
       this.seen.push({ pop, method, path, headers: sent, status });
-      const bytes = Buffer.from(status === 200 && method === 'GET' ? body : '');
-      return {
-        status,
-        headers: [
-          ['etag', etag],
-          ['content-type', type],
-          ['cache-control', cacheControl],
-          ['vary', 'accept-encoding'],
-          ...(file?.headers ?? []),
-        ],
-        requestedAt,
-        receivedAt: clock.now(),
-        framed: true,
-        body: Readable.from([bytes], { objectMode: false }),
-        length: bytes.length,
-        trailers: () => [],
-      };
+      return { status, headers, body: text };
+    }
+    const file =
+      this.choose(path, sent) ??
+      this.files.get(path) ??
+      (path.startsWith('/files/') ? { body: path } : this.fallback);
+    const { body, type = 'text/plain', cacheControl = 'max-age=3600' }: File = file ?? { body: '' };
+    const etag = `"${hash('sha256', body)}"`;
+    const usual = method === 'PUT' ? 201 : sent.get('if-none-match') === etag ? 304 : 200;
+    const status = file ? (file.status ?? usual) : 404;
+    this.seen.push({ pop, method, path, headers: sent, status });
+    return {
+      status,
+      headers: [
+        ['etag', etag],
+        ['content-type', type],
+        ['cache-control', cacheControl],
+        ['vary', 'accept-encoding'],
+        ...(file?.headers ?? []),
+      ],
+      body: status === 200 ? body : '',
     };
-    return { fetch, close: async () => undefined };
   }
 }

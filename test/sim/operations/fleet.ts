@@ -63,7 +63,7 @@ export class Fleet {
       this.#meet(b, a);
     };
     const delays = { minMs: 5, maxMs: 20, failures: 0 };
-    this.origin = new VirtualOrigin([this.page, this.logo], draws.apart().random, delays);
+    this.origin = new VirtualOrigin(this.clock, [this.page, this.logo], draws.apart().random, delays);
   }
 
   /** Unix ms. */

@@ -1,7 +1,5 @@
 import { loadConfig } from '../../../node/config/config.ts';
-import type { OriginClient } from '../../../node/http/origins/origin.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { canonicalPrefix } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
 import { credentialsOf, readRevocations } from '../cluster/operator.ts';
@@ -11,6 +9,7 @@ import { ClusterNetwork, type Tampering } from '../world/network.ts';
 import { SharedWork } from '../world/planner.ts';
 import { SimulatedPop } from '../world/pop.ts';
 import type { SeededDraws } from '../world/random.ts';
+import type { Servers } from '../world/server.ts';
 import { OCEAN_MS, type Settings } from './settings.ts';
 
 /** Time in which the PoPs start and connect, virtual ms. */
@@ -34,7 +33,7 @@ export interface ClusterOptions {
   readonly logLines: number;
   /** See `SimulatedPopOptions`. */
   readonly chunkMs?: number;
-  originOf(pop: number, clock: Clock): OriginClient;
+  readonly origin: Servers;
   overhear(message: Message): void;
 }
 
@@ -42,7 +41,7 @@ export interface ClusterOptions {
 export function buildCluster(
   clock: VirtualClock,
   draws: SeededDraws,
-  { settings, charter, logLines, chunkMs, originOf, overhear }: ClusterOptions,
+  { settings, charter, logLines, chunkMs, origin, overhear }: ClusterOptions,
 ): SimulatedPop[] {
   const { pops, heuristic, audit, hasOcean } = settings;
   const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, {
@@ -76,7 +75,7 @@ export function buildCluster(
         config,
         clock,
         network,
-        origin: { client: (own) => originOf(index, own) },
+        origin,
         work,
         random: draws.apart().random,
         disk: { minMs: 1, maxMs: 8 },

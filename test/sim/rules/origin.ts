@@ -1,12 +1,6 @@
-import { Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
-import type { Signal } from '../../../node/http/messages/cancellation.ts';
-import { attemptAt, routed } from '../../../node/http/origins/attempt.ts';
-import { withClientLocations } from '../../../node/http/origins/locations.ts';
-import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
-import { PresageError } from '../../../protocol/core/errors.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { httpDate, type VirtualClock } from '../world/clock.ts';
 import type { SeededDraws } from '../world/random.ts';
+import { pause, type Reply, type ServerRequest, VirtualServer } from '../world/server.ts';
 import { REWRITTEN_PREFIX } from './editions.ts';
 import {
   ARRIVAL_ID,
@@ -42,51 +36,47 @@ const refusal = (status: number, headers = {}): Response => ({
 
 /** The origin of all sites. It records each request with its response. */
 export class RecordingOrigin {
+  readonly server: VirtualServer;
   readonly #history: History;
+  readonly #clock: VirtualClock;
   readonly #draws: SeededDraws;
   readonly #resources = new Map<string, Resource>();
-  /** The users of connections. Each PoP has one for all requests that do not ask for their own. */
-  readonly #logins = new Map<string, string | undefined>();
+  /** The users who have signed in on connections. */
+  readonly #logins = new Map<number, string | undefined>();
 
-  constructor(history: History, draws: SeededDraws) {
+  constructor(history: History, clock: VirtualClock, draws: SeededDraws) {
     this.#history = history;
+    this.#clock = clock;
     this.#draws = draws;
+    // The delays are in the handler, because the history has the time at which each request left its PoP.
+    this.server = new VirtualServer(clock, (request) => this.#reply(request));
   }
 
   add(resource: Resource): void {
     this.#resources.set(resource.host + resource.target, resource);
   }
 
-  /** Creates the origin client of a PoP. Of the real one, it has only the translation of paths. */
-  client(pop: number, clock: Clock): OriginClient {
-    const send = withClientLocations((attempt) => this.#fetch(pop, clock, attempt));
-    return {
-      fetch: async (request) => send(attemptAt(request.site.origin, routed(request))),
-      close: async () => undefined,
-    };
-  }
-
-  async #fetch(sender: number, clock: Clock, sent: OriginRequest): Promise<OriginResponse> {
-    const { method, host, path, signal } = sent;
+  async #reply(sent: ServerRequest): Promise<Reply | 'reset'> {
+    const { pop: sender, method, connection } = sent;
+    const { host = '' } = sent.headers;
+    const clock = this.#clock;
     // The history has the URLs of the application, which does not know where its server has mounted it.
     const base = host === NORMALIZED_HOST ? BASE_PATH : '';
-    const target = path.slice(base.length);
-    if (signal?.aborted) throw new PresageError('CANCELLED');
-    const [requestedAt, sentAt] = [clock.now(), clock.monotonic()];
+    const target = sent.target.slice(base.length);
+    const sentAt = clock.now;
     const { originMs, hasOcean } = this.#history.settings;
     const oceanMs = hasOcean && sender > 0 ? OCEAN_MS.origin : 0;
     const delayMs = oceanMs + this.#draws.between(5, originMs);
-    const headers = headersOf(sent.headers);
-    const connection = `${sender} ${host} ${sent.signIn?.id}`;
+    const headers = applicationHeaders(sent);
     const login = loginOf(headers) ?? this.#logins.get(connection);
     this.#logins.set(connection, login);
-    const request = { method, host, target, headers, login, body: sent.body ? await text(sent.body) : '' };
+    const request = { method, host, target, headers, login, body: String(sent.body) };
     const pop = Number(/pop-(\d+)$/.exec(headers['cdn-loop'] ?? headers.via ?? '')?.[1] ?? sender);
     const shield = pop === sender ? undefined : sender;
     // A request that has left the PoP arrives even if it is cancelled.
     await pause(clock, delayMs);
     const resource = this.#find(host, target);
-    const at = clock.monotonic();
+    const at = clock.now;
     const id = `a${this.#history.arrivals.length}`;
     const response = resource ? this.#respond(sender, resource, request, at) : refusal(404);
     if (resource?.isWritable && !isSafe(request)) this.#write(resource, request, at);
@@ -94,30 +84,19 @@ export class RecordingOrigin {
     const answeredAt = at + (eventMs ? eventMs - (at % eventMs) : thinkMs) + delayMs;
     const arrival: Arrival = { id, pop, shield, resource, request, sentAt, at, response, answeredAt };
     this.#history.arrivals.push(arrival);
-    await pause(clock, answeredAt - at, signal);
-    if (!response) throw new PresageError('ORIGIN_UNREACHABLE');
+    await pause(clock, answeredAt - at);
+    if (!response) return 'reset';
     const { status, headers: fields, body } = narrowed(response, request);
-    const length = status === 304 || resource?.isEndless ? undefined : body.length;
-    const pieces = resource?.isEndless ? repeated(body, clock) : piecesOf(body, 2 * oceanMs, clock);
-    const stream = Readable.from(method === 'HEAD' ? [] : pieces, { objectMode: false });
-    // The real client ignores errors of a body that nobody reads.
-    stream.on('error', () => undefined);
-    signal?.addEventListener('abort', () => stream.destroy(new PresageError('CANCELLED')));
     return {
       status,
-      headers: Object.entries({
+      headers: {
         ...fields,
-        ...(fields.location && { location: fields.location.replace(/^(?:http:\/\/[^/]+)?/, `$&${base}`) }),
-        ...(length !== undefined && { 'content-length': String(length) }),
-        date: new Date(clock.now()).toUTCString(),
+        location: fields.location?.replace(/^(?:http:\/\/[^/]+)?/, `$&${base}`),
+        'content-length': resource?.isEndless ? undefined : String(body.length),
+        date: httpDate(clock),
         [ARRIVAL_ID]: id,
-      }),
-      body: stream,
-      length,
-      framed: status !== 304,
-      trailers: () => [],
-      requestedAt,
-      receivedAt: clock.now(),
+      },
+      body: resource?.isEndless ? repeated(body, clock) : piecesOf(body, 2 * oceanMs, clock),
     };
   }
 
@@ -155,15 +134,13 @@ export class RecordingOrigin {
   }
 }
 
-/** Joins the lines of each header. */
-export function headersOf(fields: OriginRequest['headers']): Headers {
-  const headers: Record<string, string> = {};
-  for (const [name, value] of fields)
-    headers[name] = name in headers ? [headers[name], value].join(name === 'cookie' ? '; ' : ', ') : value;
-  return headers;
+/** Returns the headers of a request without those that each connection adds. */
+export function applicationHeaders({ headers }: ServerRequest): Headers {
+  const { host, connection, 'content-length': length, ...rest } = headers;
+  return Number(length) > 0 ? { ...rest, 'content-length': String(length) } : rest;
 }
 
-async function* piecesOf(body: Buffer, roundTripMs: number, clock: Clock): AsyncGenerator<Buffer> {
+async function* piecesOf(body: Buffer, roundTripMs: number, clock: VirtualClock): AsyncGenerator<Buffer> {
   let bytes = roundTripMs > 0 ? FIRST_WINDOW_BYTES : PIECE_BYTES;
   for (let at = 0; at < body.length; at += bytes, bytes = Math.min(2 * bytes, PIECE_BYTES)) {
     if (at > 0) await pause(clock, bytes < PIECE_BYTES ? roundTripMs : PIECE_MS);
@@ -171,22 +148,9 @@ async function* piecesOf(body: Buffer, roundTripMs: number, clock: Clock): Async
   }
 }
 
-async function* repeated(frame: Buffer, clock: Clock): AsyncGenerator<Buffer> {
+async function* repeated(frame: Buffer, clock: VirtualClock): AsyncGenerator<Buffer> {
   for (;;) {
     yield frame;
     await pause(clock, FRAME_MS);
   }
-}
-
-/** Throws `CANCELLED` as soon as `signal` is aborted. */
-export function pause(clock: Clock, ms: number, signal?: Signal): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const cancel = () => reject(new PresageError('CANCELLED'));
-    if (signal?.aborted) cancel();
-    signal?.addEventListener('abort', cancel);
-    clock.after(ms, () => {
-      signal?.removeEventListener('abort', cancel);
-      resolve();
-    });
-  });
 }

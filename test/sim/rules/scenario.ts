@@ -54,12 +54,12 @@ export async function runScenario({ seed, pops: size, kinds }: ScenarioOptions):
     activations: [],
     verdicts: [],
   };
-  const origin = new RecordingOrigin(history, draws.apart());
+  const origin = new RecordingOrigin(history, clock, draws.apart());
   const pops = buildCluster(clock, draws.apart(), {
     settings,
     charter: charterFor(settings),
     logLines: 0,
-    originOf: (pop, own) => origin.client(pop, own),
+    origin: origin.server,
     overhear: (message) => noteTokens(history, message, clock.now),
   });
   const traffic = new Traffic({ history, clock, origin, pops });

@@ -54,7 +54,11 @@ export class ServedCluster {
     const revocations = { read: readRevocations };
     const network = new ClusterNetwork(links, { clock, random: draws.apart().random, revocations });
     this.network = network;
-    this.origin = new VirtualOrigin(RESOURCES, draws.apart().random, { minMs: 50, maxMs: 400, failures: 0 });
+    this.origin = new VirtualOrigin(clock, RESOURCES, draws.apart().random, {
+      minMs: 50,
+      maxMs: 400,
+      failures: 0,
+    });
     const base = loadConfig({ env: {}, cwd: '/' });
     const config = {
       ...base,

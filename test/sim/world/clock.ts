@@ -140,6 +140,9 @@ export class CoalescingClock {
 /** Unix time at virtual time 0: 14 November 2023, 22:13:20 UTC. */
 export const EPOCH_MS = 1_700_000_000_000;
 
+/** Returns the true time as the value of Date. */
+export const httpDate = (clock: VirtualClock): string => new Date(EPOCH_MS + clock.now).toUTCString();
+
 /**
  * One run of a simulated PoP, from its start to its exit or crash. Afterwards its timers do not fire, and its pending
  * disk and network operations never complete.

@@ -1,15 +1,10 @@
 import { hash } from 'node:crypto';
-import { Readable } from 'node:stream';
-import { routed } from '../../../node/http/origins/attempt.ts';
-import { OriginHealth } from '../../../node/http/origins/health.ts';
-import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
 import { contentRange, parseRanges } from '../../../node/http/semantics/ranges.ts';
-import { PresageError } from '../../../protocol/core/errors.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
-import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Random } from '../../../protocol/core/ports/random.ts';
 import { sliceCount, sliceKey } from '../../../protocol/core/slices.ts';
-import { silentLog } from '../../support/step-clock.ts';
+import { httpDate, type VirtualClock } from './clock.ts';
+import { type Reply, type ServerRequest, type Servers, VirtualServer } from './server.ts';
 
 /** One resource as its origin has it. */
 export interface OriginResource {
@@ -76,88 +71,55 @@ export function keysOf({ key, size, version }: OriginResource): string[] {
 }
 
 /** The origin of all simulated sites. It can be slow, unreliable or down. */
-export class VirtualOrigin {
+export class VirtualOrigin implements Servers {
   conditions: OriginConditions;
   down = false;
   readonly resources: ReadonlyMap<string, OriginResource>;
   /** Number of bodies sent with status 200 or 206. */
   served = 0;
+  readonly #clock: VirtualClock;
   readonly #random: Random;
+  readonly #server: VirtualServer;
 
-  constructor(resources: readonly OriginResource[], random: Random, conditions: OriginConditions) {
+  constructor(
+    clock: VirtualClock,
+    resources: readonly OriginResource[],
+    random: Random,
+    conditions: OriginConditions,
+  ) {
     this.resources = new Map(resources.map((resource) => [resource.key, resource]));
+    this.#clock = clock;
     this.#random = random;
     this.conditions = conditions;
-  }
-
-  /** Creates the origin client for one run of a PoP. */
-  client(clock: Clock): OriginClient {
-    return { fetch: (request) => this.#fetch(request, clock), close: async () => undefined };
-  }
-
-  #delay(): number {
-    const { minMs, maxMs } = this.conditions;
-    return minMs + this.#random.float() * (maxMs - minMs);
-  }
-
-  async #fetch(
-    { site, path, host, headers, signal, method }: OriginRequest,
-    clock: Clock,
-  ): Promise<OriginResponse> {
-    const requestedAt = clock.now();
-    const aborted = () => signal?.aborted && new PresageError('CANCELLED');
-    await pause(clock, this.#delay());
-    if (aborted()) throw aborted();
-    const failing = this.down || this.#random.float() < this.conditions.failures;
-    const resource = this.resources.get(`${site.originHost ?? host}${path}`);
-    const found = resource && { ...resource };
-    await pause(clock, this.#delay());
-    if (aborted()) throw aborted();
-    if (failing) throw new PresageError('ORIGIN_UNREACHABLE');
-    const answer = (status: number, fields: readonly (readonly [string, string])[], body: Uint8Array) => ({
-      status,
-      headers: fields,
-      requestedAt,
-      receivedAt: clock.now(),
-      framed: true,
-      body: Readable.from(method === 'HEAD' ? [] : [body]),
-      length: body.length,
-      trailers: () => [],
+    this.#server = new VirtualServer(clock, (request) => this.#reply(request), {
+      state: () => (this.down ? 'refusing' : 'up'),
+      delayMs: () => this.conditions.minMs + random.float() * (this.conditions.maxMs - this.conditions.minMs),
     });
-    if (!found) return answer(404, [['cache-control', 'no-store']], Buffer.from('unknown'));
+  }
+
+  serverAt(): VirtualServer {
+    return this.#server;
+  }
+
+  #reply({ method, target, headers: sent }: ServerRequest): Reply | 'reset' {
+    if (this.#random.float() < this.conditions.failures) return 'reset';
+    const found = this.resources.get(`${sent.host}${target}`);
+    if (!found) return { status: 404, headers: { 'cache-control': 'no-store' }, body: 'unknown' };
     const etag = `"v${found.version}"`;
-    const fields: (readonly [string, string])[] = [
-      ['etag', etag],
-      ['cache-control', `max-age=${found.maxAgeSeconds}`],
-      ['surrogate-key', found.tags.join(' ')],
-      ['date', new Date(clock.now()).toUTCString()],
-    ];
-    if (headers.some(([name, value]) => name === 'if-none-match' && value === etag))
-      return answer(304, fields, new Uint8Array(0));
+    const headers: Record<string, string> = {
+      etag,
+      'cache-control': `max-age=${found.maxAgeSeconds}`,
+      'surrogate-key': found.tags.join(' '),
+      date: httpDate(this.#clock),
+    };
+    if (sent['if-none-match'] === etag) return { status: 304, headers };
     if (method !== 'HEAD') this.served += 1;
     const body = bodyOf(found, found.version);
-    if (found.paddingBytes) fields.push(['x-padding', 'x'.repeat(found.paddingBytes)]);
-    if (found.hasDigest) fields.push(['repr-digest', `sha-256=:${hash('sha256', body, 'base64')}:`]);
-    const sent = new Map(headers);
-    const [range] = parseRanges(sent.get('range') ?? '', body.length) ?? [];
-    if (range && (sent.get('if-range') ?? etag) === etag)
-      return answer(
-        206,
-        [...fields, ['content-range', contentRange(range, body.length)]],
-        body.subarray(range.start, range.end),
-      );
-    return answer(200, [...fields, ['content-length', String(body.length)]], body);
+    if (found.paddingBytes) headers['x-padding'] = 'x'.repeat(found.paddingBytes);
+    if (found.hasDigest) headers['repr-digest'] = `sha-256=:${hash('sha256', body, 'base64')}:`;
+    const [range] = parseRanges(sent.range ?? '', body.length) ?? [];
+    if (!range || (sent['if-range'] ?? etag) !== etag) return { status: 200, headers, body };
+    headers['content-range'] = contentRange(range, body.length);
+    return { status: 206, headers, body: body.subarray(range.start, range.end) };
   }
-}
-
-const pause = (clock: Clock, ms: number) => new Promise<void>((resolve) => void clock.after(ms, resolve));
-
-/** Gives a simulated client the product's judge of origins. */
-export function judged(client: OriginClient, clock: Clock): OriginClient {
-  const health = new OriginHealth({ clock, log: silentLog });
-  return {
-    fetch: (request) => health.watch(routed(request).origins[0]!, request, () => client.fetch(request)),
-    conditionOf: (origins) => health.conditionOf(origins),
-    close: () => client.close(),
-  };
 }

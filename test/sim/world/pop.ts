@@ -30,7 +30,6 @@ import { VirtualDisk } from './disk.ts';
 import { VirtualMachine } from './machine.ts';
 import { RecentLog, SimulatedMetrics } from './metrics.ts';
 import type { Tampering } from './network.ts';
-import { judged, type VirtualOrigin } from './origin.ts';
 import { type PlannerTamperings, type SharedWork, simulatedPlanner } from './planner.ts';
 import type { Servers } from './server.ts';
 import { VirtualIo } from './sockets.ts';
@@ -70,7 +69,7 @@ export interface SimulatedPopOptions {
   readonly config: Config;
   readonly clock: VirtualClock;
   readonly network: SimulatedNetwork;
-  readonly origin: Servers | Pick<VirtualOrigin, 'client'>;
+  readonly origin: Servers;
   /** By default, each PoP has its own. */
   readonly authority?: VirtualAuthority;
   readonly work: SharedWork;
@@ -218,13 +217,7 @@ export class SimulatedPop {
       this.#world,
       () => (blobs?.memoryBytes ?? 0) + metrics.used('store.backlog') + metrics.used('compression.memory'),
     );
-    this.#io = new VirtualIo(
-      index,
-      virtual,
-      life,
-      'serverAt' in origin ? origin : { serverAt: () => undefined },
-      () => this.machine.hold({ files: 1 }),
-    );
+    this.#io = new VirtualIo(index, virtual, life, origin, () => this.machine.hold({ files: 1 }));
     const origins = openOrigins(config, this.#world, NO_TRACER, this.#io, this.machine.filesLimit);
     const set = new DiskSet([config.storage.budget]);
     const pop = await startPop(
@@ -254,8 +247,8 @@ export class SimulatedPop {
           return blobs;
         },
         openDisk: async (name) => (name === 'witness' ? this.witness : this.disk).open(disk),
-        origin: 'client' in origin ? judged(origin.client(clock), clock) : origins.client,
-        openOrigin: 'client' in origin ? () => origin.client(clock) : origins.openApart,
+        origin: origins.client,
+        openOrigin: origins.openApart,
         countries: undefined,
         connect: async (known, operator) => {
           const made = network.join(index, this.certificate, life, {

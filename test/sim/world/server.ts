@@ -500,7 +500,7 @@ class RequestReader {
 }
 
 /** Joins the lines of each header. */
-export function headersOf(fields: readonly Field[]): Record<string, string> {
+function headersOf(fields: readonly Field[]): Record<string, string> {
   const headers: Record<string, string> = {};
   for (const [name, value] of fields)
     headers[name] = name in headers ? [headers[name], value].join(name === 'cookie' ? '; ' : ', ') : value;

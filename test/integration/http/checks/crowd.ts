@@ -65,15 +65,17 @@ export function resultsOf({ edge, site }: EdgeUnderTest) {
   return { ...summarize([site], reports), problems: checkProblems([site], reports) };
 }
 
-function askingOf(target: string, headers: Headers): Asking {
+export function askingOf(target: string, headers: Headers): Asking {
   const [path = '', query] = target.split('?');
   const cookies = Object.fromEntries(headers.cookie?.split('; ').map((pair) => pair.split('=')) ?? []);
   return { path, query: new URLSearchParams(query), headers, cookies };
 }
 
 /** Returns an origin without sockets. */
-export function originOf(now: () => number, respond: (request: Asking) => Page): OriginClient {
+function originOf(now: () => number, respond: (request: Asking) => Page): OriginClient {
   return {
+    conditionOf: () => 'well',
+    share: () => undefined,
     close: async () => undefined,
     async fetch({ path, headers: fields }) {
       const { body, status = 200, headers } = respond(askingOf(path, Object.fromEntries(fields)));

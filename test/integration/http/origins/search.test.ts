@@ -42,7 +42,7 @@ describe('nextAfter404', () => {
 
   it('moves on only for GET and HEAD, and holds no 404 against the first origin', async () => {
     for (let round = 0; round < 5; round += 1) expect((await get()).text).toBe('mirror');
-    expect([own.requests.length, client.conditionOf?.(urls.slice(0, 1))]).toEqual([5, 'well']);
+    expect([own.requests.length, client.conditionOf(urls.slice(0, 1))]).toEqual([5, 'well']);
     expect((await get({}, { method: 'HEAD' })).status).toBe(200);
     expect((await get({}, { method: 'DELETE' })).status).toBe(404);
     expect((await get({}, { path: '/nowhere' })).status).toBe(404);

@@ -23,6 +23,8 @@ export interface Reply
     Pick<Page, 'thinkMs' | 'pieceMs'> {
   /** With the faults `cut` and `stall`, they end in the middle of the body. */
   readonly pieces: Iterable<Buffer>;
+  /** The bytes that `pieces` then have. */
+  readonly brokenAt?: number | undefined;
 }
 
 /** Returns what the application sends for a request at a given time. It is pure, so the oracle can ask it too. */
@@ -201,6 +203,7 @@ function pageReply(
     thinkMs: start > 0 ? Math.min(thinkMs, 100) : thinkMs,
     pieceMs: page.pieceMs,
     pieces: pieces(),
+    brokenAt: isBroken ? last - start : undefined,
   };
 }
 

@@ -1,24 +1,19 @@
 import { hash } from 'node:crypto';
-import { Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
 import { readSite } from '../../../../node/cluster/site-toml.ts';
-import { ORIGIN_DEFAULTS } from '../../../../node/http/origins/options.ts';
-import type { OriginRequest, OriginResponse } from '../../../../node/http/origins/origin.ts';
-import { PresageError } from '../../../../protocol/core/errors.ts';
-import type { Clock } from '../../../../protocol/core/ports/clock.ts';
 import { charterOf } from '../../cluster/operator.ts';
-import { VirtualClock } from '../../world/clock.ts';
+import { httpDate, VirtualClock } from '../../world/clock.ts';
 import type { SimulatedPop } from '../../world/pop.ts';
 import { SeededDraws } from '../../world/random.ts';
+import { pause, type Reply as ServerReply, VirtualServer } from '../../world/server.ts';
 import { buildCluster, purgeAt, startAll } from '../cluster.ts';
-import { headersOf, pause } from '../origin.ts';
+import { applicationHeaders } from '../origin.ts';
 import { MIB } from '../responses.ts';
 import { OCEAN_MS } from '../settings.ts';
 import { Application, type Reply } from './application.ts';
 import { PLOT_MS } from './draw.ts';
 import { type Caches, play } from './play.ts';
 import { hostOf, type Plot, siteTableOf } from './plot.ts';
-import { newRecording, type Recording, type Request, search } from './record.ts';
+import { newRecording, type Recording, search } from './record.ts';
 
 const EPOCH_MS = 5_000;
 /** One-way delay to the origin, without the ocean, ms. */
@@ -33,6 +28,20 @@ export async function simulate(plot: Plot): Promise<Recording> {
   const clock = new VirtualClock();
   const { accessKeys, ...written } = readSite(siteTableOf(plot, 'http://origin.test'));
   const site = { ...written, secret: Uint8Array.from(hash('sha256', hostOf(plot), 'buffer')) };
+  const origin: VirtualServer = new VirtualServer(
+    clock,
+    (sent) => {
+      const { pop, method, target, body } = sent;
+      const request = {
+        method,
+        target,
+        headers: applicationHeaders(sent),
+        body: body.length > 0 ? String(body) : undefined,
+      };
+      return served(application.reply(request, pop, caches.now()), clock);
+    },
+    { delayMs: (pop) => ORIGIN_MS + (plot.hasOcean && pop > 0 ? OCEAN_MS.origin : 0) },
+  );
   const pops = buildCluster(clock, new SeededDraws(plot.seed), {
     settings: { ...plot, heuristic: 0, audit: 0.01 },
     charter: { ...charterOf(EPOCH_MS, 1), sites: [site] },
@@ -40,11 +49,7 @@ export async function simulate(plot: Plot): Promise<Recording> {
     // A pull must take a while, so that its peer can die in the middle.
     chunkMs: 80,
     overhear: ({ to, bytes }) => search(recording, to, 'messages', bytes),
-    originOf: (pop, own) => {
-      const delayMs = ORIGIN_MS + (plot.hasOcean && pop > 0 ? OCEAN_MS.origin : 0);
-      const reply = (request: Request) => application.reply(request, pop, caches.now());
-      return { fetch: (sent) => fetchFrom(reply, sent, own, delayMs), close: async () => undefined };
-    },
+    origin,
   });
   await startAll(pops, clock);
   const caches = cachesOf(hostOf(plot), pops, clock);
@@ -103,55 +108,21 @@ function cachesOf(host: string, pops: readonly SimulatedPop[], clock: VirtualClo
   };
 }
 
-/** Stands for the connections to the origin, with their default timeouts. */
-async function fetchFrom(
-  replyTo: (request: Request) => Reply,
-  sent: OriginRequest,
-  clock: Clock,
-  delayMs: number,
-): Promise<OriginResponse> {
-  const { method, path, signal, isDispensable } = sent;
-  const { responseTimeoutMs, passTimeoutMs, bodyTimeoutMs } = ORIGIN_DEFAULTS;
-  const requestedAt = clock.now();
-  await pause(clock, delayMs, signal);
-  const { status, headers, fault, thinkMs, pieceMs, pieces } = replyTo({
-    method,
-    target: path,
-    headers: headersOf(sent.headers),
-    body: sent.body && (await text(sent.body)),
-  });
-  const timeoutMs = isDispensable ? responseTimeoutMs : passTimeoutMs;
-  const headMs = fault === 'hang' ? Number.POSITIVE_INFINITY : thinkMs + delayMs;
-  await pause(clock, Math.min(headMs, timeoutMs), signal);
-  if (headMs > timeoutMs) throw new PresageError('ORIGIN_TIMEOUT');
-  if (fault === 'reset') throw new PresageError('ORIGIN_UNREACHABLE');
+/** Sends a reply of the application at its pace, and with its fault. */
+async function served(reply: Reply, clock: VirtualClock): Promise<ServerReply | 'reset'> {
+  const { status, headers, fault, thinkMs, pieceMs, pieces, brokenAt } = reply;
+  await (fault === 'hang' ? new Promise(() => undefined) : pause(clock, thinkMs));
+  if (fault === 'reset') return 'reset';
   async function* paced(): AsyncGenerator<Buffer> {
     for (const piece of pieces) {
       await pause(clock, pieceMs);
       yield piece;
     }
-    if (!fault) return;
-    await pause(clock, fault === 'stall' ? bodyTimeoutMs : pieceMs);
-    throw new PresageError(fault === 'stall' ? 'ORIGIN_TIMEOUT' : 'ORIGIN_UNREACHABLE');
   }
-  // Unlike `Readable.from`, this stream ends at once if it is destroyed during a pause, as a socket does.
-  const source = paced();
-  const body: Readable = new Readable({
-    read: () =>
-      void source.next().then(
-        ({ value }) => body.push(value ?? null),
-        (error) => body.destroy(error),
-      ),
-  }).on('error', () => undefined);
-  signal?.addEventListener('abort', () => body.destroy(new PresageError('CANCELLED')));
   return {
     status,
-    headers: Object.entries({ ...headers, date: new Date(clock.now()).toUTCString() }),
-    body,
-    length: 'content-length' in headers ? Number(headers['content-length']) : undefined,
-    framed: status !== 304,
-    trailers: () => [],
-    requestedAt,
-    receivedAt: clock.now(),
+    headers: { ...headers, date: httpDate(clock) },
+    body: paced(),
+    fault: brokenAt === undefined ? undefined : { at: brokenAt, kind: fault === 'stall' ? 'stall' : 'reset' },
   };
 }
