@@ -65,7 +65,7 @@ export function handle(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmi
   const { exchanges, delivery, reports } = parts;
   const { message, response } = channel;
   if (exchanges.mustWait(channel)) {
-    response.once('drain', () => handle(parts, channel, onAdmitted));
+    handleInTurn(parts, channel, onAdmitted);
     return;
   }
   const received = response.begun
@@ -84,11 +84,22 @@ export function handle(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmi
   else if (received.kind === 'purge')
     void received.answer(message).then((own) => delivery.send(ownReply(own), channel));
   else if (received.kind === 'refused') void refuse(received);
+  // A pipelined request takes no place of `concurrency` before its turn. It could not use it, and others would get 429.
+  else if (response.isQueued && received.request.limits?.countsResponses)
+    handleInTurn(parts, channel, onAdmitted);
   else {
     // 3. Wait for the client's turn.
     const run = () => exchanges.run(received, channel, (exchange) => serve(parts, exchange), refuse);
     reports.recorder.around(message, run);
   }
+}
+
+/** Serves a pipelined request once the earlier responses of its connection are complete, and have left their places. */
+function handleInTurn(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmitted): void {
+  channel.response.once('drain', async () => {
+    await parts.context.deps.yieldTurn();
+    if (!channel.response.destroyed) handle(parts, channel, onAdmitted);
+  });
 }
 
 /** Finds the reply, without writing to the client. */

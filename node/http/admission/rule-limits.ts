@@ -104,6 +104,10 @@ export class LimitTicket {
     return this.#speed !== undefined;
   }
 
+  get countsResponses(): boolean {
+    return this.#concurrency !== undefined;
+  }
+
   get countsBytes(): boolean {
     return this.isTaken && (this.#speed ?? this.#volume) !== undefined;
   }

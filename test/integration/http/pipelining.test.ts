@@ -5,6 +5,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { EDGE_DEFAULTS } from '../../../node/http/cache/context.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { hasLoopbackNetwork } from '../../support/system.ts';
+import { siteOf } from './checks/crowd.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
 let origin: OriginUnderTest;
@@ -64,6 +65,18 @@ describe.runIf(hasLoopbackNetwork()).each([0, 1])('Pipelined requests with %i th
     for (const path of paths) {
       await eventually(() => waiting.has(path)).toBe(true);
       expect(waiting.size).toBeLessThanOrEqual(2);
+      answer(path);
+    }
+    await eventually(received).toEqual(paths);
+  });
+
+  it.each([1, 4])('take no place of `concurrency = %i` before their turn', async (responses) => {
+    const paths = pathsOf(8);
+    const { rules } = siteOf(`rules = [{ name = "few", path = ["/*"], concurrency = ${responses} }]`);
+    await send(paths, { threads, site: { rules: rules! } });
+    for (const path of paths) {
+      await eventually(() => waiting.has(path)).toBe(true);
+      expect(waiting.size).toBe(1);
       answer(path);
     }
     await eventually(received).toEqual(paths);
