@@ -2,7 +2,9 @@ import { once } from 'node:events';
 import { type ClientRequest, type IncomingMessage, request as plainRequest } from 'node:http';
 import { type RequestOptions, request as secureRequest } from 'node:https';
 import { isIP, isIPv6, type Socket } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
+import { BroadcastChannel } from 'node:worker_threads';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { addressBytes, networkSet } from '../../protocol/core/networks.ts';
 import { systemContext, trustSystem } from './authorities.ts';
@@ -16,6 +18,14 @@ import { systemContext, trustSystem } from './authorities.ts';
 // - A caller that must check addresses passes the checked address, never the name.
 // - If the proxy fails, no connection is made without it.
 // - This machine is always reached directly. At the proxy, its names would mean the proxy's machine.
+// - A proxy has a limited number of places, and an idle tunnel keeps one. So if the proxy seems full, all threads close
+//   their idle tunnels. A full proxy leaves a new connection unanswered, as Tinyproxy does, or turns it away.
+
+/** Wait for a tunnel after which the proxy may be full, and again after each such time, real ms. */
+const STUCK_MS = 1_000;
+/** Time that the proxy gets to notice closed tunnels, before one that it has turned away is tried again, real ms. */
+const RETRY_MS = 250;
+const BUSY_STATUSES = new Set([429, 503]);
 
 /** The names and addresses by which each machine means itself. */
 const THIS_MACHINE = ['localhost', '*.localhost', '127.0.0.0/8', '::1', '0.0.0.0', '::'];
@@ -51,6 +61,9 @@ export class OutgoingProxy {
   readonly #login: ProxyLogin | undefined;
   readonly #names: readonly string[];
   readonly #isInNetworks: ReturnType<typeof networkSet>;
+  /** Number of requests for a tunnel that have waited for `STUCK_MS`. */
+  #stuck = 0;
+  #reminder: NodeJS.Timeout | undefined;
 
   constructor({ url, except }: ProxySettings, login?: ProxyLogin) {
     const isNetwork = (entry: string) => isIP(entry.split('/')[0] ?? '') !== 0;
@@ -70,11 +83,19 @@ export class OutgoingProxy {
     );
   }
 
+  /** Calls `closeIdle` whenever the proxy seems full to any thread. Returns a function that ends this. */
+  whenFull(closeIdle: () => void): () => void {
+    const channel = this.#channel();
+    channel.onmessage = closeIdle;
+    channel.unref();
+    return () => channel.close();
+  }
+
   /** Returns a connection to a host. Throws `ORIGIN_UNREACHABLE`, `ORIGIN_SECRET`, or the reason of `signal`. */
   async tunnel(host: string, port: number, signal: AbortSignal, mayRenew = true): Promise<Socket> {
     const target = `${isIPv6(host) ? `[${host}]` : host}:${port}`;
     const login = this.#login?.read();
-    const [status, socket] = await this.#connect(target, login, signal);
+    const [status, socket] = await this.#connectWithRoom(target, login, signal);
     if (status >= 200 && status < 300) {
       this.#login?.accepted();
       return socket;
@@ -89,6 +110,46 @@ export class OutgoingProxy {
       `the proxy demands another login (status ${status}): ${remedy}`,
       'proxy_configuration_error',
     );
+  }
+
+  #channel(): BroadcastChannel {
+    return new BroadcastChannel(`full proxy ${this.url.origin}`);
+  }
+
+  readonly #reportFull = (): void => {
+    const channel = this.#channel();
+    channel.postMessage(undefined);
+    channel.close();
+  };
+
+  /** Like `#connect`, but idle tunnels make room if the proxy is slow, or turns the request away. */
+  async #connectWithRoom(
+    target: string,
+    login: string | undefined,
+    signal: AbortSignal,
+  ): Promise<[status: number, Socket]> {
+    let isStuck = false;
+    const late = setTimeout(() => {
+      isStuck = true;
+      if (this.#stuck++ > 0) return;
+      this.#reportFull();
+      // Repeat the report, because the tunnels that are busy now may be idle in a moment.
+      this.#reminder = setInterval(this.#reportFull, STUCK_MS);
+    }, STUCK_MS);
+    try {
+      const first = await this.#connect(target, login, signal).catch((error: Error) => {
+        if ((error.cause as NodeJS.ErrnoException | undefined)?.code !== 'ECONNRESET') throw error;
+      });
+      if (first && !BUSY_STATUSES.has(first[0])) return first;
+      first?.[1].destroy();
+      this.#reportFull();
+      await sleep(RETRY_MS);
+      signal.throwIfAborted();
+      return await this.#connect(target, login, signal);
+    } finally {
+      clearTimeout(late);
+      if (isStuck && --this.#stuck === 0) clearInterval(this.#reminder);
+    }
   }
 
   async #connect(

@@ -28,6 +28,7 @@ type Deps = Pick<World, 'clock' | 'log' | 'metrics'>;
 
 interface OriginPool {
   readonly key: string;
+  readonly isProxied: boolean;
   readonly pool: Http1Pool;
   readonly grpc: GrpcSessions;
   readonly queue: FairQueue;
@@ -44,11 +45,13 @@ export class ServerConnections {
   readonly #limits: Readonly<Record<'connections' | 'passes' | 'wait' | 'bound', Limit>>;
   /** Shares the open files between the servers, so that a few that hang cannot use them up. */
   readonly #files: FairQueue;
+  readonly #leaveProxy: (() => void) | undefined;
   #shared = UNSHARED;
 
   constructor(options: OriginOptions, deps: Deps, io: Io, proxy?: OutgoingProxy) {
     this.#io = io;
     this.#proxy = proxy;
+    this.#leaveProxy = proxy?.whenFull(() => this.#closeIdleTunnels());
     this.#options = options;
     this.#deps = deps;
     this.#files = new FairQueue(options.files);
@@ -166,7 +169,16 @@ export class ServerConnections {
     }
   }
 
+  #closeIdleTunnels(): void {
+    for (const { isProxied, pool, grpc } of this.#pools.values()) {
+      if (!isProxied) continue;
+      pool.closeIdle();
+      grpc.closeIdle();
+    }
+  }
+
   async close(): Promise<void> {
+    this.#leaveProxy?.();
     const pools = [...this.#pools.values()];
     this.#pools.clear();
     for (const { grpc, pool } of pools) {
@@ -251,6 +263,7 @@ export class ServerConnections {
       });
     const created: OriginPool = {
       key,
+      isProxied: dialer.isProxied,
       pool: new Http1Pool(dialer, this.#options, this.#deps.clock, this.#io, this.#limits.bound),
       grpc: new GrpcSessions(dialer, this.#options),
       queue: queueOf(key, this.#options.connections),

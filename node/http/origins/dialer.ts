@@ -50,6 +50,10 @@ export class OriginDialer {
     this.#timeoutMs = timeoutMs;
   }
 
+  get isProxied(): boolean {
+    return this.#proxy !== undefined;
+  }
+
   /** Throws `ORIGIN_TIMEOUT`, `ORIGIN_TLS`, `ORIGIN_UNREACHABLE` or `ORIGIN_REDIRECT`, also once `deadline` is aborted. */
   async dial(protocol: 'http/1.1' | 'h2', deadline = new AbortController()): Promise<Socket> {
     const late = this.#io.timer(this.#timeoutMs, () => {

@@ -76,6 +76,10 @@ export class GrpcSessions {
     }
   }
 
+  closeIdle(): void {
+    for (const { session, calls } of this.#connections) if (calls === 0) session?.close();
+  }
+
   destroy(): void {
     for (const { session } of this.#connections) session?.destroy();
     this.#connections.clear();

@@ -20,6 +20,8 @@ const WARY_MS = 10 * 60_000;
 const SWEEP_MS = 1_000;
 /** Idle connections that survive a sweep. Those that a crowd has left behind would keep open files at both ends. */
 const IDLE_MAX = 256;
+/** Tunnels that may stay idle for longer than a sweep. Other PoPs may share the proxy, and cannot report that it is full. */
+const IDLE_TUNNELS_MAX = 8;
 /** Wait after which a new connection may be stuck at a busy origin, real ms. TCP repeats a dropped SYN after this time. */
 const STUCK_MS = 1_000;
 const REQUEUED = new PresageError('CANCELLED', 'another connection has become free');
@@ -33,6 +35,7 @@ export interface Lifetimes {
 
 /** See `OriginDialer`. */
 export interface Dialer {
+  readonly isProxied: boolean;
   dial(protocol: 'http/1.1', deadline: AbortController): Promise<Socket>;
   isUnchangedSince(time: number): boolean;
 }
@@ -142,6 +145,10 @@ export class Http1Pool implements ConnectionOwner {
   close(): void {
     this.#isClosing = true;
     this.bound.close();
+    this.closeIdle();
+  }
+
+  closeIdle(): void {
     for (const connection of [...this.#idle]) connection.destroy();
   }
 
@@ -203,6 +210,8 @@ export class Http1Pool implements ConnectionOwner {
     const now = this.#loop.now();
     for (const connection of this.#idle.filter((one) => this.#hasExpired(one, now))) connection.destroy();
     for (const connection of this.#idle.slice(0, -IDLE_MAX)) connection.destroy();
+    for (const tunnel of this.#dialer.isProxied ? this.#idle.slice(0, -IDLE_TUNNELS_MAX) : [])
+      if (now - tunnel.releasedAt >= SWEEP_MS) tunnel.destroy();
     this.#useIdle();
     if (this.#idle.length > 0) this.#sweep?.refresh();
     else this.#sweep = undefined;
