@@ -219,7 +219,7 @@ export const KEYS = {
   'http.client.requests': key(
     KINDS.positive,
     1_024,
-    'Maximum requests in flight of one client network. Further ones wait, but get 429 at once if you lower this.',
+    'Maximum requests in flight of one client network, and as many streams. Further ones wait, but get 429 at once if you lower this.',
   ),
   'http.client.misses': key(
     KINDS.positive,

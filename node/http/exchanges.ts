@@ -8,11 +8,13 @@ import type { Client, Clients } from './admission/client.ts';
 import type { Admitted, Exchange } from './admission/exchange.ts';
 import { kindOf } from './admission/fetch-queue.ts';
 import { type QuotaDeps, Quotas } from './admission/quotas.ts';
-import { isPrivate } from './admission/request.ts';
+import { type EdgeRequest, isPrivate } from './admission/request.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { PendingLease } from './cache/lease-issuer.ts';
 import { type ClientChannel, sendInterim } from './delivery/delivery.ts';
 import { type HttpRequest, hasBody } from './messages/messages.ts';
+import { isGrpcCall } from './proxy/grpc.ts';
+import { isEventStream } from './semantics/media-types.ts';
 
 /** An exchange, with the properties that only delivery and reports may use. */
 export interface OpenExchange extends Exchange, ClientChannel {
@@ -36,6 +38,9 @@ function sharedKey({ request, resolved }: Admitted): Key16 | undefined {
     ? undefined
     : key16;
 }
+
+const announcesStream = (request: EdgeRequest): boolean =>
+  isEventStream(request.lines('accept')[0]) || isGrpcCall(request);
 
 /** The part of the context that exchanges need. Each HTTP thread has its own. */
 export interface ExchangeContext
@@ -130,7 +135,7 @@ export class Exchanges {
       bypass,
       action,
       signIn,
-      permit: this.quotas.admit(client, kindOf(request.method)),
+      permit: this.quotas.admit(client, kindOf(request.method), announcesStream(request)),
       hasBody: hasBody(message),
       pipeBody: (destination) => void message.pipe?.(destination),
       interim(status, fields) {

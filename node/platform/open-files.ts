@@ -9,6 +9,13 @@ const RESERVED_SHARE = 1 / 4;
 
 /** Multiples of that reserve. Streams stop first, or they would leave no file for the connections of other clients. */
 const RESERVES = { usual: 1, stream: 1.5 };
+const USES = ['usual', 'stream'] as const;
+type Use = (typeof USES)[number];
+
+/** A busy connection or stream is closed only for a network that will have less than half as many. */
+export const BUSY_FACTOR = 2;
+/** Time without traffic after which an idle connection or stream makes room, real ms. Until then, a request may be on its way. */
+export const QUIET_MS = 2_000;
 
 /** The file descriptors of a process. */
 export interface Descriptors {
@@ -44,11 +51,18 @@ export class OpenFiles {
     this.#descriptors = descriptors;
   }
 
-  /** Whether only the reserve is left. Counts that as a rejection. */
-  areShort(use: keyof typeof RESERVES = 'usual'): boolean {
+  /** Returns the most important use for which only the reserve is left, if any. */
+  shortage(): Use | undefined {
     const { limit = Number.POSITIVE_INFINITY } = this;
-    const firstReserved = limit - RESERVES[use] * Math.min(OTHER_FILES, RESERVED_SHARE * limit);
-    const isLacking = this.#descriptors.used() >= firstReserved;
+    const used = this.#descriptors.used();
+    const reserve = Math.min(OTHER_FILES, RESERVED_SHARE * limit);
+    return USES.find((use) => used >= limit - RESERVES[use] * reserve);
+  }
+
+  /** Whether only the reserve is left for a use. Counts that as a rejection. */
+  areShort(use: Use = 'usual'): boolean {
+    const shortage = this.shortage();
+    const isLacking = shortage === use || shortage === 'usual';
     if (isLacking) this.#metrics.count('limit_rejected_total', { limit: 'process.files' });
     return isLacking;
   }

@@ -108,6 +108,13 @@ describe.runIf(hasLoopbackNetwork()).each([
     await attack(pop, 700, (number) => `GET /events/${number} HTTP/1.1\r\nHost: a\r\n\r\n`);
     await expect.poll(() => rejected(pop, 'process.files')).toBeGreaterThan(0);
     await visit(pop, 'page');
+    for (let number = 0; number < 10; number += 1) {
+      const port = Number(new URL(pop.ready.http ?? '').port);
+      const socket = connect({ host: '127.0.0.1', port, localAddress: `127.1.${number}.1` });
+      onTestFinished(() => void socket.destroy());
+      socket.write(`GET /events/other${number} HTTP/1.1\r\nHost: a\r\n\r\n`);
+      expect(String(await once(socket, 'data'))).toContain('HTTP/1.1 200');
+    }
     expect(pop.log()).not.toContain('EMFILE');
   });
 });

@@ -27,6 +27,8 @@ import { Turns } from './turns.ts';
 //   retry at once.
 // - The bytes of a fill are free once another network waits for it, so a throttled leader does not slow that network.
 // - While memory is exhausted, each network has only a few requests in flight. That also applies to exempt ones.
+// - A stream may last for days, so waiting for its place is in vain. Streams have as many places again, and wait only for
+//   each other. One that its request has not announced keeps the place of that until it gets its own.
 // - All HTTP threads count against the same quotas.
 
 /** Maximum number of networks whose rates are remembered. */
@@ -82,6 +84,8 @@ export interface Permit extends Required<Requester> {
   readonly turn: Promise<void> | undefined;
   /** Counts a fetch. Returns a promise if it must wait. Throws `HTTP_LIMITED` if that would take too long. */
   beforeFetch(): Promise<void> | undefined;
+  /** Reports that the response is a stream, which leaves its place to another request. */
+  becomeStream(): void;
   /** Aborts `signal`. */
   abandon(): void;
   /** Ends the request. Call it exactly once. */
@@ -103,6 +107,9 @@ const OWN_QUOTAS: SharedQuotas = {
   requests: UNSHARED,
   bucketOf: (_name, rate, now) => new TokenBucket(rate, now),
 };
+
+/** Returns the name under which the streams of a network are counted. */
+const streamsOf = (network: string): string => `${network} streams`;
 
 type RateName = 'misses' | 'bandwidth';
 export type QuotaDeps = FetchQueueDeps & Machine;
@@ -174,21 +181,22 @@ export class Quotas {
   }
 
   /** Starts a request, or lets it wait. Throws `HTTP_LIMITED`. */
-  admit(client: Client, kind: Kind = 'read'): Permit {
+  admit(client: Client, kind: Kind = 'read', isStream = false): Permit {
     const { prefixHash: network, isExempt } = client;
     const signal = new Cancellation();
+    let line = isStream ? streamsOf(network) : network;
     let isCounted = false;
     let receivedBytes = 0;
     const begin = () => {
       isCounted = true;
-      this.#count(network, kind, 1);
+      this.#count(line, kind, 1);
       return isExempt ? undefined : this.#turnOf(network);
     };
     const gate = this.#gates[isExempt ? 'exempt' : 'limited'];
     return {
       network,
       hasQuotas: !isExempt,
-      turn: gate.isFree(network, kind) ? begin() : this.#wait(gate, client, kind, signal, begin),
+      turn: gate.isFree(line, kind) ? begin() : this.#wait(gate, { line, kind, isExempt }, signal, begin),
       signal,
       beforeFetch: () => {
         if (isExempt) return undefined;
@@ -207,9 +215,24 @@ export class Quotas {
         const turn = () => this.#turns.take(bytes);
         return pause || delay ? Promise.all([pause, delay]).then(turn) : turn();
       },
+      becomeStream: () => {
+        const streams = streamsOf(network);
+        if (line === streams || signal.aborted) return;
+        const enter = () => {
+          this.#count(line, kind, -1);
+          line = streams;
+          this.#count(line, kind, 1);
+        };
+        if (gate.isFree(streams, kind)) return enter();
+        const patienceMs = Number.POSITIVE_INFINITY;
+        signal.addEventListener(
+          'abort',
+          gate.wait({ network: streams, kind, patienceMs, enter, expire: enter }),
+        );
+      },
       abandon: () => signal.abort(ABANDONED),
       release: () => {
-        if (isCounted) this.#count(network, kind, -1);
+        if (isCounted) this.#count(line, kind, -1);
         signal.abort(ABANDONED);
       },
     };
@@ -219,7 +242,7 @@ export class Quotas {
   hasRoomAhead({ prefixHash: network, isExempt }: Client, originConnections: number): boolean {
     const { clock, memory } = this.#deps;
     const wanted = this.#inFlightOf(network) + 1;
-    if (wanted > originConnections / 4) return false;
+    if (wanted + this.#inFlightOf(streamsOf(network)) > originConnections / 4) return false;
     if (memory.spareBytes <= 0) return false;
     if (isExempt) return true;
     const now = clock.monotonic();
@@ -242,18 +265,17 @@ export class Quotas {
 
   #wait(
     gate: Gate,
-    { prefixHash: network, isExempt }: Client,
-    kind: Kind,
+    { line, kind, isExempt }: { readonly line: string; readonly kind: Kind; readonly isExempt: boolean },
     signal: Signal,
     begin: () => Promise<void> | undefined,
   ): Promise<void> {
     const { requests } = this.#limits;
-    const isAtQuota = !isExempt && this.#inFlightOf(network) >= requests.max;
+    const isAtQuota = !isExempt && this.#inFlightOf(line) >= requests.max;
     (isAtQuota ? requests : this.#deps.memory.limit).reject();
     if (isAtQuota && requests.max < DEFAULT_QUOTAS.requests) throw CROWDED;
     return new Promise((resolve, reject) => {
       const leave = gate.wait({
-        network,
+        network: line,
         kind,
         patienceMs: PATIENCE_MS.usual,
         enter: () => resolve(begin()),

@@ -5,22 +5,19 @@ import { prefixOf } from '../../platform/address.ts';
 import { Gate } from '../../platform/gate.ts';
 import type { Machine } from '../../platform/machine.ts';
 import type { Lack, Memory } from '../../platform/memory.ts';
+import { BUSY_FACTOR, QUIET_MS } from '../../platform/open-files.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { type ServedConnection, WAITING_BYTES } from '../messages/served-connection.ts';
 import { toShed } from './shedding.ts';
 
 /** Connections that are served however short memory is. Until it is exhausted, each network may have as many. */
 const GUARANTEED = 256;
-/** A busy connection is closed only for a client that will have less than half as many. */
-const BUSY_FACTOR = 2;
 /** Memory of a connection with TLS, without its requests, bytes. It only ranks networks, and paces measurements. */
 const CONNECTION_BYTES = 48 * 1024;
 /** Share of the memory that one network keeps when it is exhausted. */
 const NETWORK_SHARE = 1 / 8;
 /** Longest wait of a new connection for memory, real ms. */
 const PATIENCE_MS = 30_000;
-/** Time without traffic after which an idle connection makes room, real ms. Until then, a request may be on its way. */
-const QUIET_MS = 2_000;
 /** Time until the memory of a closed connection has been collected, and returned to the system, real ms. */
 const FREEING_MS = 1_000;
 
@@ -42,6 +39,8 @@ export interface Connection {
 }
 
 interface Counted extends Connection {
+  /** Monotonic ms. */
+  readonly openedAt: number;
   /** Its traffic when memory was short, and since when that has not changed, monotonic ms. */
   seen?: { readonly bytes: number; readonly since: number };
 }
@@ -86,12 +85,15 @@ export class Connections {
     const isFront = this.#deps.isFront(address);
     const client = isFront ? address : prefixOf(address);
     const own: Connected = this.#clients.get(client) ?? new Set();
-    if (this.#isFull() && !this.#displace(own, isFront ? 0 : own.size + this.#shared.elsewhere(client))) {
+    const size = () => (isFront ? 0 : own.size + this.#shared.elsewhere(client));
+    const shortage = this.#deps.files.shortage();
+    if (this.#isFull(shortage !== undefined) && !this.#displace(own, size())) {
       socket.destroy();
       return;
     }
+    if (shortage) this.#freeFileForStream(size());
     const isFree = this.#gate.isFree(client, 'read');
-    const connection: Counted = { socket, client, served };
+    const connection: Counted = { socket, client, served, openedAt: this.#deps.clock.monotonic() };
     this.#clients.set(client, own.add(connection));
     this.#size++;
     this.#shared.add(client, 1);
@@ -181,10 +183,25 @@ export class Connections {
   }
 
   /** Counts the limit that a new connection has reached, if any. */
-  #isFull(): boolean {
-    if (this.#size + this.#shared.elsewhere() < this.#total.max) return this.#deps.files.areShort();
+  #isFull(mayLackFiles: boolean): boolean {
+    if (this.#size + this.#shared.elsewhere() < this.#total.max)
+      return mayLackFiles && this.#deps.files.areShort();
     this.#total.reject();
     return true;
+  }
+
+  /** Streams stop before connections do, so the idle connections of one network could keep all others from opening any. */
+  #freeFileForStream(size: number): void {
+    const now = this.#deps.clock.monotonic();
+    const hoarding = Math.max(GUARANTEED, BUSY_FACTOR * (size + 1));
+    for (const [client, own] of this.#clients) {
+      if (own.size + this.#shared.elsewhere(client) <= hoarding) continue;
+      // Spare young connections, whose requests may be on their way: a crowd opens many at the same time.
+      const idle = own.values().find((one) => isIdle(one) && now - one.openedAt >= QUIET_MS);
+      if (!idle) continue;
+      this.#close(idle);
+      return;
+    }
   }
 
   /** Closes a connection for a client that has `size` in all threads. Other clients lose one only if they have more. */

@@ -20,7 +20,7 @@ export async function forwardGrpc(context: EdgeContext, exchange: Exchange): Pro
   const { origin, metrics } = context.deps;
   const { permit } = exchange;
   await permit.beforeFetch();
-  const stream = context.streams.open('grpc', permit.signal);
+  const stream = context.streams.open('grpc', permit);
   const countCall = (fields: Fields) => {
     const status = firstOf(fields, 'grpc-status') ?? '';
     metrics.count('grpc_calls_total', { status: STATUS.test(status) ? status : 'none' });

@@ -4,12 +4,18 @@ import type { EdgeContext } from '../cache/context.ts';
 import type { BodySource, Reply, Sent } from '../cache/reply.ts';
 import type { Source } from '../cache/source.ts';
 import type { Fetched } from '../cache/stored-response.ts';
+import { detectingEndless } from '../fills/endless.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';
 import { bodiless } from '../messages/messages.ts';
 import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
 import { hasEvents } from '../semantics/media-types.ts';
 import { withRuledVary } from '../semantics/variants.ts';
 import { Upload } from './request-body.ts';
+
+/** The part of the context that a passed response needs. Each HTTP thread has its own. */
+export interface PassContext extends Pick<EdgeContext, 'streams'> {
+  readonly deps: Pick<EdgeContext['deps'], 'clock'>;
+}
 
 /** Follows a response that is passed on. */
 export interface Tap {
@@ -55,7 +61,7 @@ function unless(signal: Signal, isIgnored: () => boolean): Signal {
 
 /** Returns the reply that passes an origin response on as it arrives. Throws `HTTP_OVERLOADED` for an event stream without a file. */
 export function passedReply(
-  context: Pick<EdgeContext, 'streams'>,
+  context: PassContext,
   { request, permit }: Exchange,
   { status, headers, body, length, framed, trailers }: OriginResponse,
   source: Omit<Source, 'kind'>,
@@ -86,10 +92,18 @@ export function passedReply(
   body.shortenPieces?.();
   if (signal.aborted) body.destroy();
   else signal.addEventListener('abort', () => body.destroy());
-  const events = hasEvents(headers) && !signal.aborted ? context.streams.open('events', signal) : undefined;
+  const isEvents = hasEvents(headers) && !signal.aborted;
+  // Over HTTP/2, the client's connection outlasts the stream.
+  const files = request.head.httpVersionMajor === 2 ? 1 : 2;
+  const events = isEvents ? context.streams.open('events', permit, files) : undefined;
+  if (isEvents) permit.becomeStream();
+  const pieces =
+    isEvents || length !== undefined
+      ? body
+      : detectingEndless(body, context.deps.clock, async () => permit.becomeStream());
   async function* read(): AsyncGenerator<Uint8Array> {
     try {
-      for await (const piece of body) {
+      for await (const piece of pieces) {
         if (request.method === 'HEAD' || bodiless(status)) return;
         await permit.received(piece.length);
         events?.count('out', piece.length);

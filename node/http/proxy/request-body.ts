@@ -52,7 +52,7 @@ export class Upload {
     const { request, permit } = exchange;
     if (exceeds(context.limits.body, Number(request.lines('content-length')[0] ?? 0)))
       throw tooLarge(context);
-    const stream = context.streams.open('uploads', permit.signal);
+    const stream = context.streams.open('uploads', permit);
     this.#context = context;
     this.#exchange = exchange;
     this.#isHeldBack = whoContinues({ rawHeaders: request.raw }) === 'origin';

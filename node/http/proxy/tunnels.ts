@@ -18,7 +18,7 @@ export async function openTunnel(
 ): Promise<Reply> {
   const { origin, metrics } = context.deps;
   const { request, resolved, permit } = exchange;
-  const stream = context.streams.open('tunnels', permit.signal);
+  const stream = context.streams.open('tunnels', permit, 2);
   await permit.beforeFetch();
   const upgrade = tunnelProtocols(request.head);
   const response = await origin.fetch({ ...originRequest(context, exchange, true), upgrade });
@@ -31,6 +31,7 @@ export async function openTunnel(
   response.body.destroy();
   // A tunnel outlives its request.
   permit.signal.removeEventListener('abort', stream.close);
+  stream.cut = () => tunnel.socket.destroy();
   const count: ProxiedStream['count'] = (direction, bytes) => {
     stream.count(direction, bytes);
     if (direction === 'out') metrics.count('origin_bytes_total', { site: resolved.site.id }, bytes);

@@ -16,7 +16,7 @@ import { OriginHealth } from '../origins/health.ts';
 import type { OriginOptions } from '../origins/options.ts';
 import type { OriginClient, OriginResponse } from '../origins/origin.ts';
 import { originRequest } from '../proxy/origin-request.ts';
-import { passedReply } from '../proxy/pass.ts';
+import { type PassContext, passedReply } from '../proxy/pass.ts';
 import { cachePolicyOf, isWithheld, whyNotStored } from '../semantics/cache-policy.ts';
 import { isEventStream } from '../semantics/media-types.ts';
 import { withRuledVary } from '../semantics/variants.ts';
@@ -34,7 +34,7 @@ type Deps = Pick<World, 'clock' | 'log' | 'metrics'> & Pick<Machine, 'files'>;
 export class ThreadPasses {
   /** Resources that the main thread must take back, because a response could have been stored, or was large. */
   readonly returned = new Set<Key16>();
-  readonly #context: Names & Pick<EdgeContext, 'streams'>;
+  readonly #context: Names & PassContext;
   readonly #deps: Deps;
   readonly #origin: OriginClient;
   readonly #fetches: SharedCounts;
@@ -42,10 +42,15 @@ export class ThreadPasses {
   #active = 0;
   /** Monotonic ms. */
   #waryUntil = 0;
+  /** Whether open files were short for a stream. Only the main thread knows which network holds most. */
+  #lacksFiles = false;
 
   constructor({ options, via, pop }: Names, origin: OriginOptions, fetches: SharedCounts, deps: Deps) {
     const { clock, log, metrics } = deps;
-    this.#context = { options, via, pop, streams: new ProxiedStreams(deps) };
+    const onShort = () => {
+      this.#lacksFiles = true;
+    };
+    this.#context = { options, via, pop, deps, streams: new ProxiedStreams({ ...deps, onShort }) };
     this.#deps = deps;
     this.#fetches = fetches;
     // The main thread logs each outage once.
@@ -64,6 +69,8 @@ export class ThreadPasses {
   accepts({ request, resolved }: Admitted): boolean {
     const { origin = [], originAuth, follow } = resolved.effectiveRules.settings;
     if (origin.length > 1 || originAuth || follow || isEventStream(request.lines('accept')[0])) return false;
+    this.#lacksFiles &&= this.#deps.files.shortage() !== undefined;
+    if (this.#lacksFiles) return false;
     const hasRoom = this.#active + this.#fetches.elsewhere() < this.#context.options.originConnections / 2;
     return hasRoom && this.#deps.clock.monotonic() >= this.#waryUntil && !this.returned.has(resolved.key16);
   }

@@ -70,7 +70,7 @@ export const LIMITS = {
   'process.files': limit(
     'count',
     '`LimitNOFILE` or `ulimit -n`',
-    'Open files and sockets. The last quarter, at most 2,048, is a reserve: 100 fetches begin each second, and new connections are treated as at `http.connections`. New tunnels, event streams and gRPC calls get 503 once one and a half reserves are left. The use is not shown.',
+    'Open files and sockets. The last quarter, at most 2,048, is a reserve: 100 fetches begin each second, and new connections are treated as at `http.connections`. Once one and a half reserves are left, a new tunnel, event stream or gRPC call replaces the quietest stream of the network with the most, or gets 503 if its own has about as many. The use is not shown.',
   ),
   'http.fetches': limit(
     'ms',
@@ -85,7 +85,7 @@ export const LIMITS = {
   'client.requests': limit(
     'count',
     '`http.client.requests`',
-    'Requests in flight of one client network, except hits from memory. Further ones wait, and get 429 after 30 s.',
+    'Requests in flight of one client network, except hits from memory. Further ones wait, and get 429 after 30 s. Event streams, endless streams and gRPC calls have as many places of their own.',
   ),
   'client.misses': limit(
     'per second',

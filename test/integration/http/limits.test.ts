@@ -1,8 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { type OutgoingHttpHeaders, request, type ServerResponse } from 'node:http';
+import { createServer, type OutgoingHttpHeaders, request, type ServerResponse } from 'node:http';
 import { connect as connectH2 } from 'node:http2';
-import { connect, type Socket } from 'node:net';
+import { type AddressInfo, connect, type Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
@@ -10,6 +11,7 @@ import { StreamingBody } from '../../../node/http/fills/streaming-body.ts';
 import { Waiters } from '../../../node/http/fills/waiters.ts';
 import { PulledBody } from '../../../node/http/origins/http1/pulled-body.ts';
 import { MemoryMonitor } from '../../../node/platform/memory.ts';
+import { OpenFiles } from '../../../node/platform/open-files.ts';
 import { key16Of, type RegionId, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { listenOn } from '../../support/listen.ts';
@@ -262,6 +264,58 @@ describe.runIf(hasLoopbackNetwork())('Quotas', () => {
   ])('delays a request above the rate of %s', async (name, rate) => {
     await begin({ options: { quotas: { ...QUOTAS, [name]: rate } } });
     expect([(await get('/a')).body.length, rejected(`client.${name}`)]).toEqual([1_100, 1]);
+  });
+});
+
+describe.runIf(hasLoopbackNetwork()).each([0, 1])('Streams with %i threads', (threads) => {
+  it('make room for the WebSocket of another network when open files are short', async () => {
+    const sockets = new Set<Duplex>();
+    const server = createServer().on('upgrade', (_, socket) => {
+      sockets.add(socket.resume().once('end', () => sockets.delete(socket.destroy())));
+      socket.write('HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n');
+    });
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    onTestFinished(() => void server.close());
+    // Three streams take all files that streams may have.
+    const files = new OpenFiles(new CountingMetrics(), {
+      limit: () => 64,
+      used: () => 34 + 2 * sockets.size,
+    });
+    await begin({
+      threads,
+      origin: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
+      deps: { files },
+    });
+    const upgrade = async (localAddress: string) => {
+      const socket = connect({ host: '127.0.0.1', port: under.port, localAddress });
+      socket.write('GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n');
+      return { socket, status: String(await once(socket, 'data')).split(' ')[1] };
+    };
+    const all = [];
+    for (const from of [HOSTILE, HOSTILE, HOSTILE, HOSTILE, OTHER]) all.push(await upgrade(from));
+    expect(all.map(({ status }) => status)).toEqual(['101', '101', '101', '503', '101']);
+    const tunnels = all.toSpliced(3, 1);
+    await eventually(() => tunnels.map(({ socket }) => socket.destroyed)).toEqual([
+      true,
+      false,
+      false,
+      false,
+    ]);
+  });
+
+  it('leave the places of their network to its other requests', async () => {
+    await begin({ threads, options: { quotas: { ...QUOTAS, requests: 2 } } });
+    const usual = origin.handler;
+    origin.handler = (_request, response) =>
+      response.writeHead(200, { 'content-type': 'text/event-stream' }).flushHeaders();
+    for (const headers of [{}, { accept: 'text/event-stream' }]) {
+      const stream = request(`${under.url}/events`, { localAddress: OTHER, headers }).end();
+      const [response] = await once(stream, 'response');
+      expect(response.on('error', () => undefined).statusCode).toBe(200);
+    }
+    origin.handler = usual;
+    expect((await get('/a')).status).toBe(200);
+    expect((await get('/events', OTHER, { accept: 'text/event-stream' })).status).toBe(429);
   });
 });
 

@@ -3,6 +3,7 @@ import type { Socket } from 'node:net';
 import { describe, expect, it } from 'vitest';
 import { Connections } from '../../../node/http/listeners/connections.ts';
 import { prefixOf } from '../../../node/platform/address.ts';
+import { OpenFiles } from '../../../node/platform/open-files.ts';
 import { ampleMachine, SetMemory } from '../../support/memory.ts';
 import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
 
@@ -47,6 +48,17 @@ const deps = {
 };
 
 describe('Connections', () => {
+  it('closes an idle one of a large network for each newcomer while streams lack files', async () => {
+    const clock = new StepClock();
+    const files = new OpenFiles(deps.metrics, { limit: () => 2_048, used: () => 1_280 });
+    const connections = new Connections(16_384, { ...deps, clock, files });
+    const large = open(connections, ['10.0.1.1!', ...Array(299).fill('10.0.1.1')]);
+    open(connections, ['10.0.2.1']);
+    await clock.advance(2_000);
+    open(connections, ['10.0.1.1', '10.0.3.1']);
+    expect(large.flatMap(({ destroyed }, at) => (destroyed ? [at] : []))).toEqual([1]);
+  });
+
   it.each(['10.9.9.9!', '192.0.2.1!'])('lets %s use all connections', (address) => {
     expect(states(open(new Connections(8, deps), Array(9).fill(address))).indexOf(true)).toBe(8);
   });

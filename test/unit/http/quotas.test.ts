@@ -41,6 +41,43 @@ it('Quotas starts fetches more slowly than other requests', () => {
   expect(admit().turn).toBeDefined();
 });
 
+describe('The streams of a network', () => {
+  const office = { prefixHash: 'office' } as Client;
+  const { requests } = DEFAULT_QUOTAS;
+
+  async function start() {
+    const clock = new StepClock();
+    const quotas = new Quotas(DEFAULT_QUOTAS, { ...ampleMachine(), clock, metrics: new CountingMetrics() });
+    const subscribe = async () => {
+      const permits = Array.from({ length: requests }, () => quotas.admit(office));
+      for (const permit of permits) permit.becomeStream();
+      await clock.advance(2_000);
+      return permits;
+    };
+    return { clock, quotas, subscribe, streams: await subscribe() };
+  }
+
+  it('wait only for each other', async () => {
+    const { clock, quotas } = await start();
+    const further = quotas.admit(office, 'read', true).turn?.catch(({ code }) => code);
+    expect(quotas.admit(office).turn).toBeUndefined();
+    await clock.advance(30_000);
+    expect(await further).toBe('HTTP_LIMITED');
+  });
+
+  it('keep the places of their requests until they get their own, so that their number is bounded', async () => {
+    const { clock, quotas, subscribe, streams } = await start();
+    await subscribe();
+    let hasBegun = false;
+    void quotas.admit(office).turn?.then(() => (hasBegun = true));
+    await clock.advance(1_000);
+    expect(hasBegun).toBe(false);
+    streams[0]?.release();
+    await clock.advance(100);
+    expect(hasBegun).toBe(true);
+  });
+});
+
 describe('A network at its default quota', () => {
   const farm = { prefixHash: 'farm' } as Client;
 
