@@ -111,7 +111,7 @@ export class ProxiedStreams {
     let largest: Set<OpenStream> | undefined;
     for (const own of this.#holders.values()) if (own.size > (largest?.size ?? wanted)) largest = own;
     if (!largest) return undefined;
-    const quietest = largest.values().reduce((a, b) => (b.usedAt < a.usedAt ? b : a));
+    const quietest = [...largest].reduce((a, b) => (b.usedAt < a.usedAt ? b : a));
     const isIdle = this.#deps.clock.monotonic() - quietest.usedAt >= QUIET_MS;
     // Cut a busy one too, or a network could keep all files by sending pings.
     return isIdle || largest.size > BUSY_FACTOR * wanted ? quietest : undefined;

@@ -32,6 +32,8 @@ export interface ConnectionsDeps extends Pick<World, 'clock' | 'metrics'>, Pick<
 export interface Connection {
   readonly socket: Socket;
   readonly client: string;
+  /** Monotonic ms. */
+  readonly openedAt: number;
   /** Absent until the end of the TLS handshake. */
   readonly served: () => ServedConnection | undefined;
   /** Set while the connection waits for memory. */
@@ -39,8 +41,6 @@ export interface Connection {
 }
 
 interface Counted extends Connection {
-  /** Monotonic ms. */
-  readonly openedAt: number;
   /** Its traffic when memory was short, and since when that has not changed, monotonic ms. */
   seen?: { readonly bytes: number; readonly since: number };
 }
@@ -197,7 +197,7 @@ export class Connections {
     for (const [client, own] of this.#clients) {
       if (own.size + this.#shared.elsewhere(client) <= hoarding) continue;
       // Spare young connections, whose requests may be on their way: a crowd opens many at the same time.
-      const idle = own.values().find((one) => isIdle(one) && now - one.openedAt >= QUIET_MS);
+      const idle = [...own].find((one) => isIdle(one) && now - one.openedAt >= QUIET_MS);
       if (!idle) continue;
       this.#close(idle);
       return;

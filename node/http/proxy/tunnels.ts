@@ -41,6 +41,6 @@ export async function openTunnel(
     fields: headers,
     body: NO_BODY,
     source,
-    tunnel: { ...tunnel, count, close: stream.close },
+    tunnel: { ...tunnel, count, close: stream.close, cut: stream.cut },
   };
 }
