@@ -1,12 +1,12 @@
 import { randomBytes } from 'node:crypto';
 import type { ServerResponse } from 'node:http';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { request } from 'undici';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { startCluster } from '../e2e/cluster.ts';
 import { http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { startOrigin } from '../integration/http/origin.ts';
 import { FileOrigin, MIB } from '../support/file-origin.ts';
+import { elapse } from '../support/real-time.ts';
 
 const FRESH = { 'cache-control': 'max-age=3600' };
 
@@ -33,7 +33,7 @@ describe('What one client or purge does to the others', () => {
       origin.refuse = () => [404];
       await pop.rpc('purge', { url: `${url}/film` });
       // Purged slices are swept in the background.
-      await sleep(1_500);
+      await elapse(1_500, 'expiry');
       expect((await get('/film')).status).toBe(404);
       origin.refuse = () => undefined;
       const next = origin.put('/film', randomBytes(40 * MIB), '"new"');

@@ -2,11 +2,11 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { scratch, startDaemon } from '../e2e/daemon.ts';
 import { freePort } from '../support/ports.ts';
+import { elapse } from '../support/real-time.ts';
 import { SEED } from '../support/seed.ts';
 
 // Many clients read, write and purge the same files, while a small store keeps evicting them. Every byte is checked.
@@ -61,7 +61,7 @@ async function serve({ url: path = '', method, headers }: IncomingMessage, respo
     ...(isPersonal && { vary: 'Cookie' }),
   };
   // An old version may thus arrive after a write.
-  if (below(3) === 0) await sleep(below(60));
+  if (below(3) === 0) await elapse(below(60), 'slowness');
   if (headers['if-none-match'] === fields.etag) return void response.writeHead(304, fields).end();
   const body = bodyOf(path, version, headers.cookie);
   const isCurrent = (headers['if-range'] ?? fields.etag) === fields.etag;

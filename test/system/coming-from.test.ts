@@ -3,11 +3,11 @@ import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { presage } from '../support/command.ts';
 import { freePort } from '../support/ports.ts';
+import { elapse } from '../support/real-time.ts';
 import { isInstalled, startProgram } from './fronts/programs.ts';
 import { writeFiles } from './real/stage.ts';
 
@@ -142,7 +142,7 @@ async function expectTheSite(get: Client): Promise<void> {
   expect(await get('/AdMin/users')).toMatchObject({ status: 403 });
   expect(await get('/robots.txt')).toMatchObject({ status: 200, text: 'User-agent: *' });
   // Presage would refresh a response that is polled. nginx counts whole seconds.
-  await sleep(2_100);
+  await elapse(2_100, 'expiry');
   expect(await get('/brief')).toMatchObject({ 'x-cache': 'STALE', etag: brief.etag });
   await expect.poll(() => get('/brief')).not.toMatchObject({ etag: brief.etag });
   expect(await get('/503', BROWSER)).toMatchObject({ status: 503, text: '<h1>Back soon</h1>' });

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Browser, Page } from 'playwright-core';
 import * as v from 'valibot';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -12,6 +11,7 @@ import { expectAccessible } from '../support/accessibility.ts';
 import { launchBrowser, openView } from '../support/browser.ts';
 import { freePort } from '../support/ports.ts';
 import { IS_LONG, installed } from '../support/programs.ts';
+import { elapse } from '../support/real-time.ts';
 
 const HOST = 'files.example';
 const HOSTILE = '"><img/src=//evil.example/>';
@@ -122,7 +122,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
         else if (!origin.asked.has(path)) await get(0, path);
         else if (holders.length > 0 && replication === 'none')
           await receiver.call('announce', { url: HOST + path, at: Date.now(), check: false });
-        await sleep(1_000);
+        await elapse(1_000, 'pace');
         const { pops } = await rpc().call('overview', {});
         return pops[1]?.report?.transfers.some(({ sources }) => sources.length > 0) ?? false;
       },

@@ -1,6 +1,5 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'undici';
 import { expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../node/admin/rpc/methods/methods.ts';
@@ -8,6 +7,7 @@ import { Browsers, inLanes } from '../bench/bystander/browsers.ts';
 import { HOST } from '../bench/typical/traffic.ts';
 import { http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { startOrigin } from '../integration/http/origin.ts';
+import { elapse } from '../support/real-time.ts';
 
 /** Each is a network of its own. More than the gates of two threads and of the main thread take for a few. */
 const CLIENTS = 1_500;
@@ -79,7 +79,7 @@ it.each(['1', '2'])(
     // A fast machine would serve this crowd in time, so take its processor away.
     while (refusals().length === 0) {
       pop.process.kill('SIGSTOP');
-      await sleep(PATIENCE_MS);
+      await elapse(PATIENCE_MS, 'slowness');
       pop.process.kill('SIGCONT');
       const before = results.length;
       await expect.poll(() => results.length).toBeGreaterThan(before + 300);

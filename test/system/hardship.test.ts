@@ -8,6 +8,7 @@ import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { startCluster } from '../e2e/cluster.ts';
 import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin, type TestOrigin } from '../e2e/origin.ts';
+import { elapse } from '../support/real-time.ts';
 
 const HOST = 'files.example';
 
@@ -124,7 +125,7 @@ describe('Daemon', () => {
     expect(await serves(daemon, '/stale')).toBe(true);
     await until('it is stored', async () => (await storedCount(daemon)) === 1);
     origin.down = true;
-    await new Promise((done) => setTimeout(done, 1_200));
+    await elapse(1_200, 'expiry');
     expect(await serves(daemon, '/stale')).toBe(true);
     expect((await get(daemon, '/never')).status).toBeGreaterThanOrEqual(502);
   });
@@ -151,7 +152,7 @@ describe('Daemon', () => {
             ? noise()
             : Buffer.from(`POST /rpc HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999999\r\n\r\n`),
         );
-        setTimeout(() => socket.destroy(), 50);
+        void elapse(50, 'pace').then(() => socket.destroy());
       }
     }
     udp.close();

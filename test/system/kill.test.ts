@@ -2,6 +2,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin } from '../e2e/origin.ts';
+import { elapse } from '../support/real-time.ts';
 
 const ROUNDS = 2;
 
@@ -55,7 +56,7 @@ describe('kill -9 under load', () => {
         }
       })();
       await until('it purges under load', () => purged > 2);
-      await new Promise((done) => setTimeout(done, 400 + 200 * round));
+      await elapse(400 + 200 * round, 'chance');
       killed = true;
       await daemon.stop('SIGKILL');
       await Promise.all([load, changes]);

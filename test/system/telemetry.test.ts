@@ -4,7 +4,6 @@ import { once } from 'node:events';
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'undici';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { METRICS } from '../../protocol/core/ports/metrics.ts';
@@ -16,6 +15,7 @@ import { type Handler, startOrigin } from '../integration/http/origin.ts';
 import { freePort } from '../support/ports.ts';
 import { installed } from '../support/programs.ts';
 import { parseMetrics, scrape } from '../support/prometheus-text.ts';
+import { elapse } from '../support/real-time.ts';
 import { startCollector } from './trace-collector.ts';
 
 const EXAMPLES = join(import.meta.dirname, '../../node/examples/monitoring');
@@ -234,7 +234,7 @@ describe('Traces', () => {
     await until('a holder has been asked', async () => {
       const traceId = randomBytes(16).toString('hex');
       await get(secure, `/${traceId}`);
-      await sleep(500);
+      await elapse(500, 'pace');
       if (!String(await get(plain, `/${traceId}`, traced(traceId))).includes('peer')) return false;
       await expect.poll(() => chain(traceId)).toHaveLength(3);
       return String(chain(traceId)) === 'pop0 GET,pop0 peer request,pop1 serve peer';

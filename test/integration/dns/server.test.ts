@@ -11,6 +11,7 @@ import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { ASSUMED_CAPACITY } from '../../../protocol/routing/load-meter.ts';
 import { RoutingTable } from '../../../protocol/routing/table.ts';
 import { installed } from '../../support/programs.ts';
+import { elapse } from '../../support/real-time.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 import { charter, query, shop, zones } from '../../unit/dns/world.ts';
 
@@ -169,7 +170,7 @@ describe('DNS server', () => {
     const answer = new Promise<Buffer>((resolve) => socket.once('data', resolve));
     for (const byte of framed(query('long.cdn.example', 'TXT'))) {
       socket.write(Uint8Array.of(byte));
-      await new Promise((resolve) => setTimeout(resolve, 1));
+      await elapse(1, 'pace');
     }
     expect((await answer).readUInt16BE(0)).toBeGreaterThan(3000);
     socket.destroy();

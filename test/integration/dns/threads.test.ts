@@ -8,6 +8,7 @@ import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { ASSUMED_CAPACITY } from '../../../protocol/routing/load-meter.ts';
 import { type RoutingPop, RoutingTable } from '../../../protocol/routing/table.ts';
 import { labelOfKey16 } from '../../../protocol/sites/label.ts';
+import { until } from '../../e2e/daemon.ts';
 import { freePort } from '../../support/ports.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 import { onLinux } from '../../support/system.ts';
@@ -72,13 +73,7 @@ describe.runIf(onLinux('SO_REUSEPORT'))('DnsThreads', () => {
       }),
     );
   }
-  const eventually = async (check: () => Promise<boolean>) => {
-    for (let i = 0; i < 200; i += 1) {
-      if (await check()) return true;
-      await new Promise((resolve) => setTimeout(resolve, 150));
-    }
-    return false;
-  };
+  const eventually = (check: () => Promise<boolean>) => until('all threads agree', check).then(() => true);
   const all = (value: string) => async (name: string, type?: string) =>
     (await ask(name, type)).every((answer) => answer === value);
 

@@ -7,6 +7,7 @@ import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { listenOn } from '../../support/listen.ts';
 import { installed } from '../../support/programs.ts';
+import { elapse } from '../../support/real-time.ts';
 import { ONE } from './certificates.ts';
 import { startChromium } from './chromium.ts';
 import { clientPrograms } from './client-programs.ts';
@@ -40,7 +41,9 @@ beforeEach(async () => {
         response.writeEarlyHints({
           link: message.headers['if-none-match'] ? HINT.replace('style.css', 'again.css') : HINT,
         });
-        setTimeout(() => response.writeHead(200, { ...fields, 'cache-control': 'no-cache' }).end(BODY), 50);
+        void elapse(50, 'slowness').then(() =>
+          response.writeHead(200, { ...fields, 'cache-control': 'no-cache' }).end(BODY),
+        );
         break;
       default:
         response.writeHead(200, { ...fields, 'content-length': BODY.length }).end(BODY);

@@ -1,5 +1,6 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { type EdgeSetting, realClock, startEdge } from '../../support/edge-under-test.ts';
+import { elapse } from '../../support/real-time.ts';
 import { siteOf } from './checks/crowd.ts';
 import { type Handler, startOrigin } from './origin.ts';
 
@@ -43,7 +44,7 @@ const guard =
 const open: Handler = (_, response) => void response.writeHead(200, STATIC).end('open');
 const chunked: Handler = (_, response) => {
   response.writeHead(200, STATIC).write('op');
-  setTimeout(() => response.end('en'), 20);
+  void elapse(20, 'slowness').then(() => response.end('en'));
 };
 
 describe('A page behind a login check', () => {
@@ -134,7 +135,7 @@ describe('A page behind a login check', () => {
     async (teaser) => {
       const { get } = await begin(({ headers }, response) => {
         response.writeHead(200, { ...STATIC, etag: '"revision"' }).write('<');
-        setTimeout(() => response.end(headers.cookie ? 'full text' : teaser), 5);
+        void elapse(5, 'slowness').then(() => response.end(headers.cookie ? 'full text' : teaser));
       });
       for (let round = 0; round < 3; round += 1) expect(await get(SIGNED_IN)).toBe('<full text');
     },
@@ -249,9 +250,8 @@ describe('A public response for clients with cookies', () => {
 
   it('costs a crowd at most two requests for each variant', async () => {
     const { get, origin } = await begin(({ headers }, response) => {
-      setTimeout(
-        () => response.writeHead(200, { ...STATIC, vary: 'Accept-Language' }).end(headers['accept-language']),
-        50,
+      void elapse(50, 'slowness').then(() =>
+        response.writeHead(200, { ...STATIC, vary: 'Accept-Language' }).end(headers['accept-language']),
       );
     });
     const languages = Array.from({ length: 30 }, (_, at) => ['de', 'en', 'fr'][at % 3]!);
@@ -380,7 +380,7 @@ describe.each([
       response.writeHead(200, { ...STATIC, ...fields });
       if (!isSplit) return void response.end(`Hello, ${rest}`);
       response.write('Hello, ');
-      setTimeout(() => response.end(rest), 20);
+      void elapse(20, 'slowness').then(() => response.end(rest));
     };
 
   it('is not replaced by another one of the same length', async () => {

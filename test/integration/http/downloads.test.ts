@@ -9,6 +9,7 @@ import { downloadBytesMaxOf, sliceOf } from '../../../protocol/core/slices.ts';
 import { startEdge } from '../../support/edge-under-test.ts';
 import { MIB } from '../../support/file-origin.ts';
 import { freePort } from '../../support/ports.ts';
+import { elapse } from '../../support/real-time.ts';
 
 const FILE = randomBytes(12 * MIB + 123);
 const FIRST_BYTES = 3 * MIB;
@@ -78,7 +79,9 @@ describe('A download', () => {
   });
 
   it('continues with slices if the origin breaks off, and does not request all of it again', async () => {
-    const { read, slices, ranges } = await begin((response) => setTimeout(() => response.destroy(), 100));
+    const { read, slices, ranges } = await begin(
+      (response) => void elapse(100, 'slowness').then(() => response.destroy()),
+    );
     expect((await read()).equals(FILE)).toBe(true);
     await expect.poll(slices).toBeGreaterThanOrEqual(10);
     expect(ranges.filter((range) => !range)).toHaveLength(1);

@@ -6,6 +6,7 @@ import { connect } from 'node:http2';
 import { request as askSecure } from 'node:https';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
+import { expect } from 'vitest';
 import { libcFunction } from '../../../node/platform/libc.ts';
 import { isCached } from '../../../node/platform/page-cache.ts';
 import { HEADER_BYTES } from '../../../node/storage/blobs/format.ts';
@@ -59,7 +60,7 @@ export class ExtentRig {
     const isStored = () =>
       [...this.under.index.replicas.values()].flat().some(({ content }) => content === hash);
     await this.get(connection, file);
-    while (!isStored()) await new Promise((resolve) => setTimeout(resolve, 5));
+    await expect.poll(isStored, { interval: 5 }).toBe(true);
     return file;
   }
 

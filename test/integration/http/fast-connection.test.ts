@@ -2,6 +2,7 @@ import { connect, type Socket } from 'node:net';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
+import { elapse } from '../../support/real-time.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
 let origin: OriginUnderTest;
@@ -117,7 +118,7 @@ describe('FastConnection', () => {
     client.send(`POST /a HTTP/1.1\r\nHost: a.test\r\nContent-Length: ${body.length}\r\n\r\n`);
     for (let at = 0; at < body.length; at += 50_000) {
       client.send(body.slice(at, at + 50_000));
-      await new Promise((resolve) => setTimeout(resolve, 5));
+      await elapse(5, 'pace');
     }
     await client.until(`got ${body}`);
     client.send(get('/a'));
@@ -151,7 +152,9 @@ describe('FastConnection', () => {
     client.socket.pause();
     for (let at = 0; at < 8; at++) client.send(get('/big'));
     for (let at = 0; at < 1000; at++) client.send(get(`/a?${at}`, `X-Filler: ${'x'.repeat(200)}\r\n`));
-    await new Promise((resolve) => setTimeout(resolve, 300));
+    client.socket.read(0);
+    await expect.poll(() => client.socket.readableLength).toBeGreaterThan(0);
+    await elapse(300, 'silence');
     expect(under.observations.length).toBeLessThan(500);
     let bytes = 0;
     client.socket.removeAllListeners('data');

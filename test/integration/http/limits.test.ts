@@ -5,7 +5,6 @@ import { connect as connectH2 } from 'node:http2';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { StreamingBody } from '../../../node/http/fills/streaming-body.ts';
 import { Waiters } from '../../../node/http/fills/waiters.ts';
@@ -16,6 +15,7 @@ import { key16Of, type RegionId, type ResourceKey } from '../../../protocol/core
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { listenOn } from '../../support/listen.ts';
 import { SetMemory } from '../../support/memory.ts';
+import { elapse } from '../../support/real-time.ts';
 import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
 import { hasLoopbackNetwork } from '../../support/system.ts';
 import { ONE } from './certificates.ts';
@@ -147,7 +147,7 @@ describe.runIf(hasLoopbackNetwork())('Abandoned requests', () => {
       await Promise.all([once(socket!, 'data'), response?.writeHead(200, FRESH).write('a')]);
     await leave([socket!]);
     // A small body has had half a second in any case.
-    if (late === 'body') await sleep(1_000);
+    if (late === 'body') await elapse(1_000, 'slowness');
     else response?.writeHead(200, FRESH);
     response?.end('page');
     await eventually(() => variantsOf('/slow0')).toBe(1);

@@ -4,6 +4,7 @@ import type { LeavingRequest } from '../../../node/http/cache/cluster.ts';
 import type { AnonymousRequest, PersonalRequest, SharedRequest } from '../../../node/http/fills/fill.ts';
 import { isParticular } from '../../../protocol/core/replica.ts';
 import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
+import { elapse } from '../../support/real-time.ts';
 import { siteOf } from './checks/crowd.ts';
 import { type Handler, startOrigin } from './origin.ts';
 
@@ -370,7 +371,7 @@ it("does not continue a person's own variant with the bytes for guests", async (
     if (first) return void response.end(headers['x-key'] ? 'MMMMMMMM' : 'gggggggg');
     first = response;
     // Both requests must be there before the head.
-    setTimeout(() => response.write('MMMM'), 200);
+    void elapse(200, 'slowness').then(() => response.write('MMMM'));
   });
   const responses = await Promise.all([1, 2].map(() => fetch(under.url, { headers: { 'x-key': 'a' } })));
   first?.destroy();

@@ -217,7 +217,10 @@ describe('Memory hits', () => {
     slow.send(request('/large').repeat(12));
     leaver.socket.pause();
     leaver.send(request('/large').repeat(12));
-    await new Promise((resolve) => setTimeout(resolve, 200));
+    // A paused socket reads until its own buffer is full, once it has been asked to.
+    slow.socket.read(0);
+    for (const { socket } of [slow, leaver])
+      await expect.poll(() => socket.readableLength).toBeGreaterThan(0);
     leaver.socket.destroy();
     expect((await new Client().get('/large')).body.equals(expected)).toBe(true);
     slow.socket.resume();

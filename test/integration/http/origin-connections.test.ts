@@ -18,6 +18,7 @@ import type { OriginRequest } from '../../../node/http/origins/origin.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { realClock, startEdge } from '../../support/edge-under-test.ts';
 import { listenOn } from '../../support/listen.ts';
+import { elapse } from '../../support/real-time.ts';
 import { selfSigned } from '../../support/self-signed.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 import { hasLoopbackNetwork } from '../../support/system.ts';
@@ -47,10 +48,11 @@ vi.mock('node:net', async (original) => {
   const connect = (options: { host: string; port: number }) => {
     const socket = new net.Socket();
     network.dials.push(network.delays.get(options.host) ?? 0);
-    setTimeout(
+    const timer = setTimeout(
       () => socket.destroyed || socket.connect(options),
       network.delays.get(options.host) ?? 0,
-    ).unref();
+    );
+    timer.unref();
     return socket;
   };
   return { ...net, connect };
@@ -238,7 +240,9 @@ describe('An origin that resets a connection', () => {
   it.each([0, 20])('has cut a body without a length, %i ms after its last bytes', async (ms) => {
     const server = rawServer((socket) => {
       socket.write('HTTP/1.1 200 OK\r\n\r\nhalf');
-      return ms === 0 ? socket.resetAndDestroy() : setTimeout(() => socket.resetAndDestroy(), ms);
+      return ms === 0
+        ? socket.resetAndDestroy()
+        : void elapse(ms, 'slowness').then(() => socket.resetAndDestroy());
     });
     expect(await clientOf(`http://127.0.0.1:${await listen(server)}`)()).toBe('ECONNRESET');
   });
@@ -388,7 +392,9 @@ describe('A crowd of new connections', () => {
 
 describe('An origin with few workers', () => {
   it('serves requests whose handshakes it drops on the connection that it has accepted', async () => {
-    const port = await listen(rawServer((socket) => setTimeout(() => socket.write(ok('ok')), 300)));
+    const port = await listen(
+      rawServer((socket) => void elapse(300, 'slowness').then(() => socket.write(ok('ok')))),
+    );
     const request = clientOf(`http://127.0.0.1:${port}`, { connectTimeoutMs: 3_600_000 });
     await request();
     network.delays.set('127.0.0.1', 3_600_000);
@@ -442,7 +448,9 @@ describe('The limit of connections to an origin', () => {
 
 describe('Timeouts towards the origin', () => {
   it('let a request wait longer if a client depends on it', async () => {
-    const port = await listen(rawServer((socket) => setTimeout(() => socket.write(ok('ok')), 1_600)));
+    const port = await listen(
+      rawServer((socket) => void elapse(1_600, 'slowness').then(() => socket.write(ok('ok')))),
+    );
     const request = clientOf(`http://127.0.0.1:${port}`, { responseTimeoutMs: 1 });
     const results = [request(), request({ upgrade: ['websocket'] }), request({ isDispensable: true })];
     expect(await Promise.all(results)).toEqual(['ok', 'ok', 'ORIGIN_TIMEOUT']);
@@ -457,7 +465,7 @@ describe('Timeouts towards the origin', () => {
 
   it('may exceed the idle timeout of clients', async () => {
     const origin = await startOrigin(
-      (_request, response) => void setTimeout(() => response.end('ok'), 4_500),
+      (_request, response) => void elapse(4_500, 'slowness').then(() => response.end('ok')),
     );
     // It also limits the TLS handshake, which is slow on a busy machine.
     const under = await startEdge({ origin: origin.url, options: { clientTimeoutMs: 2_000 } });
@@ -495,7 +503,7 @@ it('The timeout of a long body counts only while its reader waits', async () => 
       received += piece.length;
       if (hasPaused || received < 1 << 20) continue;
       hasPaused = true;
-      await new Promise((resume) => setTimeout(resume, 900));
+      await elapse(900, 'slowness');
     }
   };
   await expect(read()).rejects.toMatchObject({ code: 'ORIGIN_TIMEOUT' });

@@ -1,8 +1,9 @@
 import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import { request } from 'node:http';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from 'vitest';
+import { http } from '../../e2e/daemon.ts';
+import { elapse } from '../../support/real-time.ts';
 import { begin, end, get, held, origin, under } from './fill-fixture.ts';
 
 afterEach(end);
@@ -40,12 +41,13 @@ describe('A write whose client leaves', () => {
     ['PUT', 'text', 405, '1', 0],
   ])('takes effect by its status: %s %s %i', async (method, body, status, expected, threads) => {
     const response = await leave(method, '/page', body, threads);
-    await sleep(100);
+    // The edge sees the end of the write's connection before a request on a later one.
+    await http({ url: `${under.url}/page` });
     // The origin is still at work, so the page must not be fetched yet.
     expect(await textOf()).toBe('1');
     version = 2;
     response.writeHead(status).end();
-    await sleep(100);
+    if (expected === '1') await elapse(100, 'silence');
     await expect.poll(() => textOf()).toBe(expected);
   });
 

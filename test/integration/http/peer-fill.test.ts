@@ -1,5 +1,4 @@
 import { randomBytes } from 'node:crypto';
-import { setTimeout as pause } from 'node:timers/promises';
 import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
 import type { PopId } from '../../../protocol/core/ids.ts';
@@ -14,6 +13,7 @@ import {
 } from '../../../protocol/core/replica.ts';
 import { chunkOf, manifestOf } from '../../contract/storage/blobs/contract.ts';
 import type { MemoryIndex } from '../../support/memory-index.ts';
+import { elapse } from '../../support/real-time.ts';
 import { writeChunk } from '../../support/write-chunk.ts';
 import { begin, end, get, origin, under } from './fill-fixture.ts';
 
@@ -109,7 +109,7 @@ describe('Peer fill', () => {
         fill: ({ index, blobs }) => ({
           async fill(ticket) {
             if (!ticket.key.endsWith('/peer')) return undefined;
-            await pause(30);
+            await elapse(30, 'slowness');
             const content = await blobs.put(Buffer.from('from a peer'));
             const held = index.begin(ticket.key, ticket.key16, ticket.site.id);
             return storeArrived(index, held, {

@@ -1,9 +1,11 @@
+import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import { connect, type Socket } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from 'vitest';
 import { EDGE_DEFAULTS } from '../../../node/http/cache/context.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
+import { elapse } from '../../support/real-time.ts';
+import { settled } from '../../support/step-clock.ts';
 import { hasLoopbackNetwork } from '../../support/system.ts';
 import { siteOf } from './checks/crowd.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
@@ -98,7 +100,8 @@ describe.runIf(hasLoopbackNetwork())('A queued response', () => {
     await eventually(() => waiting.size).toBe(2);
     const broken = waiting.get('/1')!.writeHead(200, { 'content-length': 9 });
     broken.write('x', () => broken.destroy());
-    await sleep(50);
+    await once(broken, 'close');
+    await settled();
     answer('/0');
     await eventually(() => socket.destroyed).toBe(true);
     expect(received()).toEqual(['/0']);
@@ -108,7 +111,7 @@ describe.runIf(hasLoopbackNetwork())('A queued response', () => {
     await send(pathsOf(2), { options: { clientTimeoutMs: 400 } });
     await eventually(() => waiting.size).toBe(2);
     answer('/1', 'no-store', 200_000);
-    await sleep(900);
+    await elapse(900, 'expiry');
     answer('/0');
     await eventually(() => text.endsWith('</1>')).toBe(true);
   });

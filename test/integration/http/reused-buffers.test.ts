@@ -1,5 +1,4 @@
 import { randomBytes } from 'node:crypto';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { request } from 'undici';
 import { afterEach, expect, it, onTestFinished, vi } from 'vitest';
 import { HashThreads } from '../../../node/storage/blobs/hashing/thread.ts';
@@ -7,6 +6,7 @@ import { DiskSpace } from '../../../node/storage/disks/space.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { FileOrigin, MIB } from '../../support/file-origin.ts';
+import { elapse } from '../../support/real-time.ts';
 
 // A buffer that returns to its pool too early would be stored with a matching hash. Here, each is overwritten on its return.
 const poisoned = vi.hoisted(() => ({ buffers: 0 }));
@@ -58,7 +58,7 @@ async function expectAll(midway?: () => void): Promise<void> {
       const isNewMib = Math.floor((at + piece.length) / MIB) > Math.floor(at / MIB);
       at += piece.length;
       if (isNewMib && at > 2 * MIB && at < 4 * MIB) midway?.();
-      if (isNewMib && isSlow) await sleep(20);
+      if (isNewMib && isSlow) await elapse(20, 'slowness');
     }
     expect(at).toBe(body.length);
   };
@@ -91,7 +91,7 @@ it('Clients that read from memory, because the disk is late, get their own bytes
     this: DiskSpace,
     bytes,
   ) {
-    if (++calls % 8 === 0) await sleep(300);
+    if (++calls % 8 === 0) await elapse(300, 'slowness');
     return reserve.call(this, bytes);
   });
   onTestFinished(() => spy.mockRestore());

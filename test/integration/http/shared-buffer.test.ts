@@ -3,6 +3,7 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { readIntoSharedBuffer } from '../../../node/http/messages/shared-buffer.ts';
 import { freePort } from '../../support/ports.ts';
+import { settled } from '../../support/step-clock.ts';
 
 /** Unless `supported`, hides `useUserBuffer` to force the fallback to `data` events. */
 const withSupport = (socket: Socket, supported: boolean): Socket => {
@@ -49,10 +50,10 @@ describe.each([{ supported: true }, { supported: false }])(
       await expect.poll(() => received.length).toBe(text.length);
       served.pause();
       // Let reads from before the pause arrive.
-      await new Promise((resolve) => setTimeout(resolve, 50));
+      await settled();
       const before = received.length;
-      client.write(text);
-      await new Promise((resolve) => setTimeout(resolve, 100));
+      await new Promise((written) => client.write(text, written));
+      await settled();
       if (supported) expect(received.length).toBe(before);
       served.resume();
       const ended = once(served, 'end');
@@ -71,7 +72,7 @@ describe.each([{ supported: true }, { supported: false }])(
       served.on('data', (part: Buffer) => parts.push(part));
       for (const part of ['theirs, ', 'and theirs']) {
         client.write(part);
-        await new Promise((resolve) => setTimeout(resolve, 20));
+        await expect.poll(() => Buffer.concat(parts).toString().endsWith(part)).toBe(true);
       }
       await expect.poll(() => Buffer.concat(parts).toString()).toBe('theirs, and theirs');
       expect(received).toBe('mine');

@@ -4,12 +4,12 @@ import { connect } from 'node:http2';
 import https from 'node:https';
 import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'undici';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { startOrigin } from '../../e2e/origin.ts';
 import { startEdge } from '../../support/edge-under-test.ts';
 import { listenOn } from '../../support/listen.ts';
+import { elapse } from '../../support/real-time.ts';
 import { silentLog } from '../../support/step-clock.ts';
 import { ONE } from './certificates.ts';
 
@@ -64,7 +64,7 @@ describe.each(PROTOCOLS)('Ending connections, %s', (protocol) => {
     const { edge, get, warnings } = await start(protocol);
     const body = await get('/large');
     const closed = edge.close(LONG_GRACE_MS);
-    await sleep(600);
+    await elapse(600, 'slowness');
     expect((await buffer(body)).length).toBe(LARGE);
     await closed;
     expect(warnings).toEqual([]);
@@ -88,7 +88,7 @@ it('lets undici read the last HTTP/2 response before the connection ends', async
   let length = 0;
   for await (const piece of body) {
     length += piece.length;
-    await sleep(2);
+    await elapse(2, 'slowness');
   }
   expect(length).toBe(LARGE);
   await closed;

@@ -1,5 +1,4 @@
 import { randomBytes } from 'node:crypto';
-import { setTimeout as sleep } from 'node:timers/promises';
 import fc from 'fast-check';
 import { request } from 'undici';
 import { afterEach, describe, expect, it, vi } from 'vitest';
@@ -14,6 +13,7 @@ import {
 } from '../../../protocol/core/slices.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { FileOrigin, MIB } from '../../support/file-origin.ts';
+import { elapse } from '../../support/real-time.ts';
 
 const FILM = randomBytes(9 * MIB + 123);
 
@@ -102,7 +102,7 @@ describe('Sliced files', () => {
     await expectRange(0, HEAD_BYTES);
     const { body } = await request(`${under.url}/film`, { headers: { range: 'bytes=0-' } });
     await expect.poll(() => slices().length).toBeGreaterThan(0);
-    await sleep(300);
+    await elapse(300, 'silence');
     body.on('error', () => undefined).destroy();
     expect(origin.sentBytes).toBeLessThanOrEqual(5 * MIB);
   });

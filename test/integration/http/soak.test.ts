@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto';
 import { open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { Agent, request } from 'undici';
 import { expect, it } from 'vitest';
 import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { blobsIn } from '../../support/blob-store.ts';
 import { startEdge } from '../../support/edge-under-test.ts';
+import { elapse } from '../../support/real-time.ts';
 import { SEED } from '../../support/seed.ts';
 import { startOrigin } from './origin.ts';
 
@@ -33,7 +33,7 @@ it('never serves a wrong byte under concurrent origin failures, disk corruption,
     const etag = `"${path.slice(1)}"`;
     if (chance(0.05)) return void response.destroy();
     if (chance(0.05)) return void response.writeHead(503, { 'content-length': 4 }).end('down');
-    await pause(Math.floor(random.float() * 20));
+    await elapse(Math.floor(random.float() * 20), 'slowness');
     const control = pick([
       'max-age=60',
       'max-age=1',
@@ -50,12 +50,12 @@ it('never serves a wrong byte under concurrent origin failures, disk corruption,
     if (message.method === 'HEAD') return void response.end();
     if (chance(0.05)) {
       response.write(body.subarray(0, body.length >> 1));
-      await pause(5);
+      await elapse(5, 'slowness');
       return void response.destroy();
     }
     for (let at = 0; at < body.length; at += 200_000) {
       response.write(body.subarray(at, at + 200_000));
-      if (chance(0.3)) await pause(2);
+      if (chance(0.3)) await elapse(2, 'slowness');
     }
     response.end();
   });
@@ -111,7 +111,7 @@ it('never serves a wrong byte under concurrent origin failures, disk corruption,
   };
   const vandal = async () => {
     while (going()) {
-      await pause(5);
+      await elapse(5, 'pace');
       const path = `/${Math.floor(random.float() * PATHS)}`;
       const key16 = key16Of(`127.0.0.1:${under.port}${path}` as ResourceKey, under.site.secret);
       if (chance(0.3)) under.index.purge(key16, chance(0.5));

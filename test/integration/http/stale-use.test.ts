@@ -1,5 +1,5 @@
-import { setTimeout } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from 'vitest';
+import { elapse } from '../../support/real-time.ts';
 import { begin, end, get, held, origin, under } from './fill-fixture.ts';
 import type { Handler } from './origin.ts';
 
@@ -103,7 +103,7 @@ describe.each([0, 1])('With %i threads', (threads) => {
     origin.handler = sends(status, { 'cache-control': 'max-age=600' }, 'newest');
     await expect.poll(() => text(headers)).toBe('newest');
     release();
-    await setTimeout(200);
+    await elapse(200, 'silence');
     expect(await text(headers)).toBe('newest');
   });
 

@@ -7,6 +7,7 @@ import { arrived } from '../../../protocol/core/replica.ts';
 import { fileOfHead, HEAD_BYTES, sliceOf } from '../../../protocol/core/slices.ts';
 import { type EdgeSetting, type EdgeUnderTest, realClock, startEdge } from '../../support/edge-under-test.ts';
 import { FileOrigin, MIB } from '../../support/file-origin.ts';
+import { elapse } from '../../support/real-time.ts';
 import { hasLoopbackNetwork } from '../../support/system.ts';
 import { siteOf } from './checks/crowd.ts';
 
@@ -33,7 +34,7 @@ afterEach(async () => {
 
 const open = (range?: string, more: Record<string, string> = {}, path = '/film') =>
   request(under.url + path, { dispatcher, headers: { ...(range && { range: `bytes=${range}` }), ...more } });
-const pause = () => new Promise((resolve) => setTimeout(resolve, 200));
+const pause = () => elapse(200, 'silence');
 const slices = () => [...under.index.replicas.values()].flat().filter(({ key }) => sliceOf(key));
 const spendLink = () => {
   origin.refuse = () => (origin.requests.length > 1 ? [410] : undefined);
@@ -178,7 +179,7 @@ describe.runIf(hasLoopbackNetwork())('A download of a partly stored file', () =>
     origin.refuse = () => {
       if (isBusy) return [status];
       isBusy = true;
-      setTimeout(() => (isBusy = false), origin.delayMs);
+      void elapse(origin.delayMs, 'slowness').then(() => (isBusy = false));
       return undefined;
     };
     await expectBody(open(`${5 * MIB}-`), FILM.subarray(5 * MIB));

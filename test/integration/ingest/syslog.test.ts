@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { LogEntry } from '../../../node/ingest/logs/formats/entry.ts';
 import { listenSyslog, type SyslogListener } from '../../../node/ingest/logs/syslog.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
-import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
+import { CountingMetrics, StepClock, silentLog } from '../../support/step-clock.ts';
 
 const LINE = '192.0.2.7 - - [17/May/2015:10:05:03 +0000] "GET /a HTTP/1.1" 200 5 "-" "agent"';
 
@@ -53,10 +53,14 @@ describe('listenSyslog', () => {
   });
 
   it('delivers queued entries when it closes', async () => {
-    await send([LINE]);
-    await new Promise((resolve) => setTimeout(resolve, 50));
-    // If the process was stalled, the timer fires before the datagram is read.
-    for (let turn = 0; turn < 20; turn += 1) await new Promise((resolve) => setImmediate(resolve));
+    await listener.close();
+    listener = await listenSyslog(
+      { listen: { host: '127.0.0.1', port: 0 }, host: 'www.example' },
+      { clock: new StepClock(), log: silentLog, metrics, receive: (batch) => received.push(...batch) },
+    );
+    await send([LINE, 'rubbish']);
+    await expect.poll(() => metrics.counts.get('errors_total INPUT_MALFORMED')).toBe(1);
+    expect(received).toEqual([]);
     await listener.close();
     expect(received).toHaveLength(1);
     listener = await listenSyslog(

@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
@@ -28,10 +27,11 @@ describe('Blob store', () => {
       child.stdout.on('data', (data) => {
         output += String(data);
       });
-      const deadline = Date.now() + 90_000;
       const puts = () => output.match(/^put /gm)?.length ?? 0;
-      while (puts() < 30 && Date.now() < deadline) await pause(20);
-      child.kill('SIGKILL');
+      await expect
+        .poll(puts, { interval: 20 })
+        .toBeGreaterThanOrEqual(30)
+        .finally(() => child.kill('SIGKILL'));
       // Wait for `close`, because at `exit` the last output may still be in the pipe.
       await once(child, 'close');
       for (const line of output.split('\n').slice(0, -1)) {

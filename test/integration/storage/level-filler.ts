@@ -2,6 +2,7 @@ import { openLevel } from '../../../node/storage/level.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import type { TableSpec } from '../../../protocol/core/ports/database.ts';
 import type { Log } from '../../../protocol/core/ports/log.ts';
+import { elapse } from '../../support/real-time.ts';
 import { CountingMetrics } from '../../support/step-clock.ts';
 
 /**
@@ -51,7 +52,7 @@ for (let done = false; !done && attempts < 100; attempts += 1) {
     await table.put('again', block(1), { sync: true });
     done = true;
   } catch {
-    await new Promise((resolve) => setTimeout(resolve, 100));
+    await elapse(100, 'pace');
   }
 }
 process.send?.({ attempts, readable: (await readable()) && (await table.get('again')) !== undefined, lines });

@@ -5,7 +5,6 @@ import { existsSync } from 'node:fs';
 import { appendFile, mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
@@ -33,7 +32,9 @@ async function killWriter(data: string, version: number): Promise<string[]> {
   });
   const lines = async () => (existsSync(journal) ? (await readFile(journal, 'utf8')).split('\n') : []);
   const enough = CHANGES_PER_ROUND * (1 + random.float());
-  while ((await lines()).length < enough && child.exitCode === null) await pause(20);
+  await expect
+    .poll(async () => (await lines()).length >= enough || child.exitCode !== null, { interval: 20 })
+    .toBe(true);
   expect(child.kill('SIGKILL'), 'the writer is still running').toBe(true);
   await once(child, 'close');
   return (await lines()).slice(0, -1);

@@ -2,6 +2,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { quietEpochS, startCluster } from '../../e2e/cluster.ts';
 import { type Daemon, http, scratch, until } from '../../e2e/daemon.ts';
 import { bodyOf, startOrigin } from '../../e2e/origin.ts';
+import { elapse } from '../../support/real-time.ts';
 
 const HOST = 'files.example';
 
@@ -26,7 +27,7 @@ describe('Burst reports', () => {
     const get = (pop: Daemon) => fetch(pop, path);
     for (let second = 0; second < 8; second += 1) {
       for (const pop of cluster.pops) await fetch(pop, '/usual');
-      await new Promise((resolve) => setTimeout(resolve, 1_000));
+      await elapse(1_000, 'pace');
     }
     const source = async (pop: Daemon) =>
       (await pop.rpc<{ replicas: { source: string }[] }>('replicas', { prefix: `${HOST}${path}` }))
@@ -36,7 +37,7 @@ describe('Burst reports', () => {
     const load = (async () => {
       while (!done) {
         await Promise.all(Array.from({ length: 4 }, () => get(first).catch(() => undefined)));
-        await new Promise((resolve) => setTimeout(resolve, 100));
+        await elapse(100, 'pace');
       }
     })();
     const speculativeBytes = async (pop: Daemon) =>

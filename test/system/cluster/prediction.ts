@@ -7,6 +7,7 @@ import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { scratch } from '../../e2e/daemon.ts';
 import { startOrigin } from '../../e2e/origin.ts';
 import { parseMetrics, scrape } from '../../support/prometheus-text.ts';
+import { elapse } from '../../support/real-time.ts';
 
 const HOST = 'files.example';
 const POPS = 5;
@@ -95,7 +96,7 @@ async function sendLoad({ pops }: TestCluster, agent: Agent, random: Random): Pr
     const draw = zipf(random);
     for (let n = 0; n < REQUESTS_PER_POP; n += 1) {
       const [client, resource] = [random.uint32() % CLIENTS, draw()];
-      const pause = new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+      const pause = elapse(PAUSE_MS, 'pace');
       const at = (SPEED * (performance.now() - started)) / 1_000;
       sent.push({ pop, client, resource, at, isHit: await isHit(pop, client, resource) });
       await pause;

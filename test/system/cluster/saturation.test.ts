@@ -1,8 +1,8 @@
 import { createServer } from 'node:http';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { http } from '../../e2e/daemon.ts';
+import { elapse } from '../../support/real-time.ts';
 import { Stage } from '../real/stage.ts';
 
 /** Four times the lock timeout. */
@@ -19,9 +19,9 @@ describe('A crowd at two PoPs', () => {
       const { process } = cluster.pops[stalled]!;
       if (++requests === 1) {
         // The other clients join in the meantime.
-        await sleep(100);
+        await elapse(100, 'slowness');
         process.kill('SIGSTOP');
-        setTimeout(() => process.kill('SIGCONT'), STALL_MS);
+        void elapse(STALL_MS, 'slowness').then(() => process.kill('SIGCONT'));
       }
       response.writeHead(200, { 'cache-control': 'max-age=600' }).end('new');
     });

@@ -4,13 +4,13 @@ import { copyFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { type Daemon, http, PRESAGE, scratch, startDaemon, until } from '../../e2e/daemon.ts';
 import { freePort } from '../../support/ports.ts';
+import { elapse } from '../../support/real-time.ts';
 import { SEED } from '../../support/seed.ts';
 
 const NAMES = ['a', 'b', 'c'];
@@ -107,7 +107,7 @@ it('a cluster outlives all of its machines, twice', async ({ onTestFinished }) =
       await act(pop, Math.floor(random.float() * PAGES)).catch((error: unknown) => {
         if (isRunning && living.get(name) === pop) faults.push(`${name}: ${String(error)}`);
       });
-      await pause(pauseMs);
+      await elapse(pauseMs, 'pace');
     }
   };
   const request = async ({ ready }: Daemon, page: number) => {

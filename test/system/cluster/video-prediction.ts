@@ -1,7 +1,6 @@
 import { once } from 'node:events';
 import { createServer, get, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { PresagePolicy } from '../../../node/cli/simulation/presage.ts';
 import { Replay } from '../../../node/cli/simulation/replay.ts';
 import { downloadBytesMaxFor, withSlices } from '../../../node/cli/simulation/slices.ts';
@@ -13,6 +12,7 @@ import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { scratch } from '../../e2e/daemon.ts';
 import { bodyOf } from '../../e2e/origin.ts';
 import { freePort } from '../../support/ports.ts';
+import { elapse } from '../../support/real-time.ts';
 import { measuredLayout } from './prediction.ts';
 
 const POPS = 3;
@@ -37,7 +37,7 @@ async function startVideoOrigin() {
   const server = createServer(async ({ url = '', headers }, response) => {
     const [, first = 0, last] = /^bytes=(\d+)-(\d+)?$/.exec(headers.range ?? '') ?? [];
     const [start, end] = [Number(first), Math.min(VIDEO_BYTES, Number(last ?? VIDEO_BYTES) + 1)];
-    const due = sleep(ORIGIN_MS);
+    const due = elapse(ORIGIN_MS, 'slowness');
     const body = bodyOf(url, 1, end);
     await due;
     sent.push(end - start);
@@ -61,7 +61,7 @@ async function watch({ pops }: TestCluster): Promise<View[]> {
   const began = performance.now();
   const views: View[] = [];
   for (let viewer = 0; viewer < VIEWS; viewer += 1) {
-    const pause = sleep(PAUSE_MS);
+    const pause = elapse(PAUSE_MS, 'pace');
     const [pop, path] = [random.uint32() % POPS, `/${Math.floor(VIDEOS * random.float() ** 2)}.mp4`];
     const bytes = random.float() < 1 / 4 ? VIDEO_BYTES : START_BYTES;
     const headers = { host: 'videos.example', range: `bytes=0-${bytes - 1}` };

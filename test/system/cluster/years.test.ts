@@ -2,7 +2,6 @@ import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
@@ -25,6 +24,7 @@ import { resolve } from '../../e2e/resolver.ts';
 import { presage } from '../../support/command.ts';
 import { freePort } from '../../support/ports.ts';
 import { IS_LONG, installed } from '../../support/programs.ts';
+import { elapse } from '../../support/real-time.ts';
 import { type Anchor, validate, wire } from '../../unit/dns/validator.ts';
 
 const NAME = 'www.example.test';
@@ -49,7 +49,7 @@ describe.runIf(installed('pebble', 'openssl'))('A cluster without an operator', 
       writeFileSync(`${file}.new`, String(passedMs + errorMs));
       renameSync(`${file}.new`, file);
     }
-    await sleep(50);
+    await elapse(50, 'expiry');
   }
 
   beforeAll(async () => {
@@ -188,7 +188,7 @@ describe.runIf(installed('pebble', 'openssl'))('A cluster without an operator', 
     await versionsOf(path);
     origin.maxAge = 3_600;
     for (const pop of cluster.pops) await askSigned(pop, 'cdn.test', 'DNSKEY');
-    await sleep(2_500);
+    await elapse(2_500, 'expiry');
     const changed = change(path);
     await setClocks(wrong, 0);
     await expectAllToWork();
@@ -199,7 +199,7 @@ describe.runIf(installed('pebble', 'openssl'))('A cluster without an operator', 
     await cluster.pops[2]?.stop();
     await setClocks([2], 8 * HOUR_MS);
     await cluster.restart(2);
-    await sleep(2_500);
+    await elapse(2_500, 'expiry');
     await setClocks([2], 0);
     await expectAllToWork();
   });

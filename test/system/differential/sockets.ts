@@ -1,12 +1,12 @@
 import { once } from 'node:events';
 import { createServer, request as httpRequest, type IncomingMessage, type Server } from 'node:http';
 import { text } from 'node:stream/consumers';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Application } from '../../sim/rules/logins/application.ts';
 import type { Caches } from '../../sim/rules/logins/play.ts';
 import { hostOf } from '../../sim/rules/logins/plot.ts';
 import type { Recording } from '../../sim/rules/logins/record.ts';
 import { MIB } from '../../sim/rules/responses.ts';
+import { elapse } from '../../support/real-time.ts';
 
 /** Time after which a request that hangs or stalls is reset, ms. It exceeds the lock, but keeps the test short. */
 const HANG_MS = 7_000;
@@ -22,16 +22,16 @@ export function originOf(recording: Recording, now: () => number): Server {
     const body = await text(request).catch(() => undefined);
     const sent = { method, target, headers: Object.fromEntries(flat(request)), body };
     const { status, headers, fault, thinkMs, pieceMs, pieces } = application.reply(sent, undefined, now());
-    await sleep(fault === 'hang' ? HANG_MS : thinkMs);
+    await elapse(fault === 'hang' ? HANG_MS : thinkMs, 'slowness');
     if (fault === 'hang' || fault === 'reset') return void response.destroy();
     response.writeHead(status, headers).flushHeaders();
     for (const piece of pieces) {
-      await sleep(pieceMs);
+      await elapse(pieceMs, 'slowness');
       if (response.destroyed) return;
       response.write(piece);
     }
     if (!fault) return void response.end();
-    await sleep(fault === 'stall' ? HANG_MS : pieceMs);
+    await elapse(fault === 'stall' ? HANG_MS : pieceMs, 'slowness');
     response.destroy();
   });
 }
@@ -45,7 +45,7 @@ export function clientsOf(
   return {
     network: 127,
     now,
-    wait: (ms) => sleep(Math.max(0, ms)),
+    wait: (ms) => elapse(ms, 'slowness'),
     async send({ person, pauseMs = 0, leavesMs }, { method, target, headers, body }, localAddress) {
       const sent = httpRequest(urlOf(person.pop) + target, {
         method,
@@ -62,7 +62,7 @@ export function clientsOf(
       const whole = await response
         .forEach(async (part: Buffer) => {
           parts.push(part);
-          if (bytes < MIB && bytes + part.length >= MIB) await sleep(pauseMs);
+          if (bytes < MIB && bytes + part.length >= MIB) await elapse(pauseMs, 'slowness');
           bytes += part.length;
         })
         .then(

@@ -1,7 +1,7 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { http, scratch } from '../../e2e/daemon.ts';
 import { startOrigin } from '../../e2e/origin.ts';
+import { elapse } from '../../support/real-time.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -76,12 +76,12 @@ async function play({ pops }: TestCluster, { speed, requests }: Load, now: () =>
   });
   while (old.length > 0) {
     const observations = old.splice(0, 1_000).map(line);
-    await sleep(Math.max(0, (observations.at(-1)!.at - now()) / speed));
+    await elapse((observations.at(-1)!.at - now()) / speed, 'pace');
     await pops[0]!.rpc('ingest', { observations });
   }
   const counts = { first: 0, hits: 0 };
   for (const { at, pop, path, kind } of sorted.filter(({ at }) => at >= 0)) {
-    if (start + at > now()) await sleep((start + at - now()) / speed);
+    if (start + at > now()) await elapse((start + at - now()) / speed, 'pace');
     if (kind === 'signal') {
       await pops[pop]!.rpc('signal', { url: `http://${HOST}${path}` });
       continue;

@@ -1,10 +1,10 @@
 import { finished } from 'node:stream/promises';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import type { FrontKind } from '../../../protocol/purge/invalidation/fronts.ts';
 import { until } from '../../e2e/daemon.ts';
 import { IS_LONG } from '../../support/programs.ts';
+import { elapse } from '../../support/real-time.ts';
 import { isInstalled, PROGRAMS } from './programs.ts';
 import { HOST, type Options, REGIONS, type Rig, SPEED, startRig } from './rig.ts';
 
@@ -46,7 +46,7 @@ const check = (front = rig.fronts[1]) => front.pop().rpc<Result<'front.check'>>(
 function repeat(step: () => Promise<void>, pauseMs: number): () => Promise<void> {
   let isRunning = true;
   const done = (async () => {
-    while (isRunning) await step().then(() => sleep(pauseMs));
+    while (isRunning) await step().then(() => elapse(pauseMs, 'pace'));
   })();
   return () => {
     isRunning = false;
@@ -181,7 +181,7 @@ function testPurgesUnderLoad(kind: FrontKind): void {
         );
         const result = await rig.publish(page, scope);
         acknowledged = page.version;
-        await Promise.all([...rig.fronts.map(request), sleep(50)]);
+        await Promise.all([...rig.fronts.map(request), elapse(50, 'pace')]);
         await Promise.all(stops.map((stop) => stop()));
         expect(result).toMatchObject({
           complete: true,
@@ -235,7 +235,7 @@ function testPurges(): void {
     );
     for (const variant of variants) expect((await front.get(...variant)).version).toBe(2);
     expect((await front.get(removed)).status).toBe(404);
-    await sleep(SIZES.quietMs);
+    await elapse(SIZES.quietMs, 'expiry');
     expect((await front.get(quiet)).version).toBe(2);
   });
 }

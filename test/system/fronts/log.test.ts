@@ -1,8 +1,8 @@
 import { appendFileSync, existsSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import { http, scratch, startDaemon, until } from '../../e2e/daemon.ts';
+import { elapse } from '../../support/real-time.ts';
 
 it('a daemon counts 10,000 log lines per second across a rotation', async () => {
   const directory = scratch(onTestFinished);
@@ -19,7 +19,7 @@ it('a daemon counts 10,000 log lines per second across a rotation', async () => 
   for (let step = 1; step <= 50; step++) {
     if (step === 25) renameSync(log, `${log}.1`);
     appendFileSync(log, Array.from({ length: 1_000 }, (_, at) => line(at % 100)).join(''));
-    await sleep(Math.max(0, startedAt + 100 * step - Date.now()));
+    await elapse(startedAt + 100 * step - Date.now(), 'pace');
   }
   const metrics = async () =>
     (await http({ socketPath: join(directory, 'rpc.sock'), path: '/metrics' })).text;

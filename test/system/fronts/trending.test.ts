@@ -1,7 +1,7 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { until } from '../../e2e/daemon.ts';
+import { elapse } from '../../support/real-time.ts';
 import { isInstalled } from './programs.ts';
 import { REGIONS, SPEED, startRig } from './rig.ts';
 
@@ -16,11 +16,11 @@ it.runIf(isInstalled('nginx'))('`trending` matches a load from three regions beh
     `${EPOCH_MS}ms`,
   );
   const trending = () => fronts[0].pop().rpc<Result<'trending'>>('trending');
-  await until('the usual demand is known', async () => (await sleep(1_000).then(trending)).learningMs === 0);
+  await until('the usual demand is known', async () => (await trending()).learningMs === 0);
   const page = site.add();
   // A trend needs a rise in two epochs. As with DNS, each region uses one PoP.
   for (const share of [0.1, 1]) {
-    await sleep(EPOCH_MS - (Date.now() % EPOCH_MS) + 2_000);
+    await elapse(EPOCH_MS - (Date.now() % EPOCH_MS) + 2_000, 'pace');
     const clients = REGIONS.flatMap((region) =>
       Array.from({ length: 10 }, async () => {
         for (let count = 0; count < (share * SENT[region]!) / 10; count++)

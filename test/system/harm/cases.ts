@@ -1,4 +1,4 @@
-import { setTimeout as sleep } from 'node:timers/promises';
+import { elapse } from '../../support/real-time.ts';
 import type { Case, Page } from './play.ts';
 
 const OUTSIDER = { from: '127.0.9.9' };
@@ -21,7 +21,7 @@ const playlist = (fields = {}): Page => [
   { 'content-type': 'application/vnd.apple.mpegurl', ...fields },
 ];
 /** Lets PoPs announce what they store, and lets a lifetime of one second pass. */
-const pause = () => sleep(2_100);
+const pause = () => elapse(2_100, 'expiry');
 
 /** Returns a visit that requests a path before and after the origin changes. */
 const acrossChange =
@@ -155,7 +155,7 @@ export const CASES: Record<string, Case> = {
     origin: ({ headers }) => [200, headers['accept-language'] ?? 'en', { 'cache-control': 'max-age=3' }],
     async visit({ get }) {
       const seen = new Set<string>();
-      for (let at = 0; at < 30; at++, await sleep(250))
+      for (let at = 0; at < 30; at++, await elapse(250, 'pace'))
         seen.add(await get('/', { 'accept-language': 'de', pop: `${at % 2}` }));
       return [...seen].join();
     },
@@ -181,7 +181,7 @@ export const CASES: Record<string, Case> = {
   'a stream that restarts': {
     site: 'preset = "hls"',
     origin: ({ isChanged }) => [200, isChanged ? 'new' : 'old'],
-    visit: acrossChange('/app/show/1.ts', () => sleep(5_500)),
+    visit: acrossChange('/app/show/1.ts', () => elapse(5_500, 'expiry')),
     right: '200 new',
   },
   'a live origin that fails': {

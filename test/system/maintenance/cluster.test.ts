@@ -4,7 +4,6 @@ import { get, type IncomingMessage } from 'node:http';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { buffer, text } from 'node:stream/consumers';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
@@ -15,6 +14,7 @@ import { bodyOf, startOrigin, type TestOrigin } from '../../e2e/origin.ts';
 import { resolve } from '../../e2e/resolver.ts';
 import { ONE } from '../../integration/http/certificates.ts';
 import { presage as run } from '../../support/command.ts';
+import { elapse } from '../../support/real-time.ts';
 
 const HOST = 'files.example';
 const SHOP = 'shop.example';
@@ -190,7 +190,7 @@ describe('Maintenance', () => {
     const body = await download();
     const stopped = pop(1).stop();
     await routed(0, 0);
-    await sleep(2_000);
+    await elapse(2_000, 'slowness');
     expect((await buffer(body)).equals(bodyOf('/large', 1, LARGE))).toBe(true);
     expect(await stopped).toBe(0);
   });

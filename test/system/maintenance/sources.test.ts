@@ -8,6 +8,7 @@ import { startCluster } from '../../e2e/cluster.ts';
 import { type Daemon, http, until } from '../../e2e/daemon.ts';
 import { Links } from '../../e2e/links.ts';
 import { bodyOf } from '../../e2e/origin.ts';
+import { elapse } from '../../support/real-time.ts';
 import { Stage } from '../real/stage.ts';
 
 // A PoP is restarted while a client of another one reads a body from it, which the origin would not send again.
@@ -59,7 +60,7 @@ it('lets a peer finish its transfer after SIGTERM', { timeout: 180_000 }, async 
   });
   links.passing = () => {
     links.link(0, 1, 'hole');
-    setTimeout(() => links.link(0, 1, 'open'), 15);
+    void elapse(15, 'slowness').then(() => links.link(0, 1, 'open'));
   };
   const response = await download(reader, '/export');
   const [second, code] = await Promise.all([buffer(response), source.stop('SIGTERM')]);

@@ -2,8 +2,8 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { elapse } from '../../support/real-time.ts';
 import { SEED } from '../../support/seed.ts';
 
 const MAIN = join(import.meta.dirname, '../../../node/presage.ts');
@@ -32,7 +32,7 @@ export class Starting {
   async until(isDue: () => boolean): Promise<void> {
     while (!isDue() && !this.log.includes(FINISHED)) {
       if (this.process.exitCode !== null) throw new Error(`the daemon has exited\n${this.log}`);
-      await sleep(2);
+      await elapse(2, 'pace');
     }
   }
 
@@ -67,11 +67,11 @@ export async function killRepeatedly(
       await daemon.until(() => daemon.log.includes(STARTED));
       if (kill < early) {
         await daemon.until(() => daemon.log.includes('large files') || daemon.log.includes(RESPONSES_DONE));
-        await sleep((random.float() * largeMs) / early);
+        await elapse((random.float() * largeMs) / early, 'chance');
       } else {
         const left = 1 - (0.9 * (kill - early + 1)) / (kills - early);
         await daemon.until(() => sampledFiles(dataDir) <= left * files);
-        await sleep(random.float() * 30);
+        await elapse(random.float() * 30, 'chance');
       }
     } finally {
       await daemon.kill();

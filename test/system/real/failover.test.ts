@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { http, startDaemon, until } from '../../e2e/daemon.ts';
 import { IS_LONG, installed } from '../../support/programs.ts';
+import { elapse } from '../../support/real-time.ts';
 import { startNginx } from './programs/nginx.ts';
 import { Stage, writeFiles } from './stage.ts';
 
@@ -68,7 +68,7 @@ describe.runIf(installed('nginx'))('Two origins under load', () => {
         (await problems()).includes(`origin ${first} is skipped`),
       );
       const skippedAt = performance.now();
-      await sleep(SKIPPED_MS);
+      await elapse(SKIPPED_MS, 'pace');
       await until('a later request is served', () => served.some(({ startedAt }) => startedAt > skippedAt));
       if (IS_LONG && thaw()) await until('the origin is used again', () => served.at(-1)?.by === worker);
       isOver = true;

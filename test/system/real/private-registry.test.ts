@@ -1,9 +1,9 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { http } from '../../e2e/daemon.ts';
 import { IS_LONG, installed } from '../../support/programs.ts';
+import { elapse } from '../../support/real-time.ts';
 import {
   buildImage,
   type Image,
@@ -113,7 +113,7 @@ describe.runIf(installed(...REGISTRY_PROGRAMS, ...S3_PROGRAMS, 'htpasswd'))(
     it('gives no byte to a client without credentials, with wrong ones, or with revoked ones', async () => {
       writeFileSync(users, readFileSync(users, 'utf8').replace(/^bob:.*$/m, ''));
       // The first PoP remembers Bob for a minute.
-      if (IS_LONG) await sleep(60_000);
+      if (IS_LONG) await elapse(60_000, 'expiry');
       const paths = ['manifests/v1', ...downloads().map((hash) => `blobs/sha256:${hash}`)];
       for (const pop of [0, 1, 2]) {
         site.move(visitor, pop);

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { freePort } from '../../support/ports.ts';
+import { elapse } from '../../support/real-time.ts';
 import type { Stage } from './stage.ts';
 import { type SeenRequest, Tap } from './tap.ts';
 
@@ -89,7 +89,7 @@ export class Relay {
       const dueAt = Math.max(performance.now(), connectedAt) + delayMs;
       queue = queue.then(async () => {
         const waitMs = dueAt - performance.now();
-        if (waitMs > 0) await sleep(waitMs);
+        if (waitMs > 0) await elapse(waitMs, 'slowness');
         deliver();
       });
     };

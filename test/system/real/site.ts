@@ -1,10 +1,10 @@
 import assert from 'node:assert';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { METHODS, type Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { SPREAD_MS } from '../../../protocol/sites/periods.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { type Daemon, until } from '../../e2e/daemon.ts';
 import { parseMetrics, scrape } from '../../support/prometheus-text.ts';
+import { elapse } from '../../support/real-time.ts';
 import { isMarked, pathOf } from './harness/messages.ts';
 import { isCheck, Relay, type Relayed } from './relay.ts';
 import type { Stage } from './stage.ts';
@@ -186,7 +186,7 @@ export class Site {
     await work();
     await until('the origin gets no more requests', async () => {
       const before = this.origin.requests.length;
-      await sleep(QUIET_MS);
+      await elapse(QUIET_MS, 'silence');
       return this.origin.requests.slice(before).every(isCheck);
     });
     const lines = (await this.fetches({ requests, repeats }))
@@ -213,7 +213,7 @@ export class Site {
     await this.cluster.updateCharter(0, (toml) => `${toml}preset = "${preset}"\n${keys}\n`);
     await untilActivated(this.cluster.pops, 2);
     // A preset may change `originHost`. Replicas that arrive around such a move are set aside.
-    await sleep(SPREAD_MS);
+    await elapse(SPREAD_MS, 'expiry');
   }
 
   /**

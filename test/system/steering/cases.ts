@@ -1,7 +1,6 @@
 import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { HEALTH_PATH } from '../../../node/http/admission/probes.ts';
@@ -9,6 +8,7 @@ import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { until } from '../../e2e/daemon.ts';
 import { addressesFor } from '../../e2e/dns/resolver.ts';
 import { presage } from '../../support/command.ts';
+import { elapse } from '../../support/real-time.ts';
 import {
   get,
   type Lab,
@@ -52,7 +52,7 @@ function repeat(perSecond: number, visit: (turn: number) => Promise<unknown>): (
 const resolve = (turn: number, zone = ZONE) => lookUp(UNBOUND, `c${turn % 61}.${zone}`);
 /** Spreads the times at which these entries expire. */
 async function stagger(): Promise<void> {
-  for (let turn = 0; turn < 61; turn += 1) await Promise.all([resolve(turn), sleep(500)]);
+  for (let turn = 0; turn < 61; turn += 1) await Promise.all([resolve(turn), elapse(500, 'pace')]);
 }
 
 /** Causes a fault just after a client's lookup. Waits until new lookups, and then that client, avoid the first PoP. */
@@ -76,7 +76,7 @@ async function overload(lab: Lab, perSecond: number, path: string): Promise<Row[
   });
   const rows: Row[] = [];
   for (let second = 15; second <= 180; second += 15) {
-    await sleep(15_000);
+    await elapse(15_000, 'pace');
     const { pops } = await routeOf(lab);
     rows.push({
       second,
@@ -114,12 +114,12 @@ async function drain(lab: Lab, zone: string): Promise<Row[]> {
     seen.add(path);
     visits.push({ isMoved: address !== FIRST, isRepeated, outcome: await get(address, path, 20_000) });
   });
-  await sleep(5_000);
+  await elapse(5_000, 'pace');
   const start = performance.now();
   const { code } = await command(lab, 'drain');
   const seconds = secondsSince(start);
   await lab.pops[0]!.stop('SIGKILL');
-  await sleep(10_000);
+  await elapse(10_000, 'pace');
   await stop();
   const moved = visits.filter(({ isMoved }) => isMoved);
   const [hits, hitsUnmoved] = [
@@ -146,7 +146,7 @@ export const CASES = {
       'all PoPs are name servers',
       async () => (await delegation()).out.match(/ NS /g)?.length === POPS.length,
     );
-    await sleep(5_000);
+    await elapse(5_000, 'expiry');
     const servers = [...(await delegation()).out.matchAll(/^(\S+)\. +A +(\S+)$/gm)].flatMap(
       ([, name, address]) => ['--ns', `${name}/${address}`],
     );
@@ -202,7 +202,7 @@ export const CASES = {
     const rows: Row[] = [];
     for (const [fault, cause] of Object.entries(faults)) {
       await until('the PoP is back', async () => (await firstShare(lab)) === 100);
-      await sleep(6_000);
+      await elapse(6_000, 'expiry');
       await failOver(`${fault}.${ZONE}`, cause);
       rows.push({ fault, reason: (await routeOf(lab)).pops[0]!.reason });
       lab.atFirst('nft flush ruleset');
@@ -244,7 +244,7 @@ export const CASES = {
     );
     await until('the event is spread', async () => (await firstShare(lab)) < 50);
     const seconds = secondsSince(start);
-    await sleep(15_000);
+    await elapse(15_000, 'expiry');
     const outcomes = await Promise.all(POPS.map((address) => get(address, '/premiere')));
     return [{ seconds, share: await firstShare(lab), hits: percentOf(outcomes.map((one) => one === 'hit')) }];
   },

@@ -10,6 +10,7 @@ import { type DemoFile, ExpectedContent } from '../../../../node/cli/demo/load/c
 import { DEMO_HOST } from '../../../../node/cli/demo/load/load.ts';
 import type { Thread } from '../../../../protocol/core/ports/threads.ts';
 import { freePort } from '../../../support/ports.ts';
+import { elapse } from '../../../support/real-time.ts';
 
 const files: DemoFile[] = Array.from({ length: 20 }, (_, i) => ({
   path: `/file-${i}`,
@@ -61,7 +62,7 @@ async function nameServer(answer: string | undefined, scope: number, delayMs = 0
         },
       ],
     });
-    setTimeout(() => socket.send(reply, from.port, from.address), delayMs);
+    void elapse(delayMs, 'slowness').then(() => socket.send(reply, from.port, from.address));
   });
   await new Promise<void>((resolve) => socket.bind(0, '127.0.0.1', resolve));
   const { address, port } = socket.address() as AddressInfo;

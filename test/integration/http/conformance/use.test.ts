@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { elapse } from '../../../support/real-time.ts';
 import { Conversation, date, type Given } from './conversation.ts';
 import { type Fields, ROADS } from './roads.ts';
 
@@ -49,7 +50,7 @@ describe.each(ROADS)('Through $name', (road) => {
         slow.give('/a', { fields });
         await slow.ask('/a');
         const second = slow.ask('/a', { 'cache-control': control });
-        setTimeout(store.resolve, 20);
+        void elapse(20, 'slowness').then(store.resolve);
         expect((await second).forwarded === undefined).toBe(served);
         await slow.close();
       },

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { elapse } from '../../../support/real-time.ts';
 import { ONE, TWO } from '../certificates.ts';
 import type { Handler } from '../origin.ts';
 import { edgeFor, FRESH, replying, secureServer, server } from './rig.ts';
@@ -85,7 +86,7 @@ describe('A list of origins', () => {
       (request, response) => {
         if (request.headers.range) return void request.socket.destroy();
         response.writeHead(200, { ...FRESH, etag: '"1"', 'content-length': 8 });
-        response.write('abc', () => setTimeout(() => response.destroy(), 20));
+        response.write('abc', () => void elapse(20, 'slowness').then(() => response.destroy()));
       },
       ({ headers }, response) => {
         const start = Number(/\d+/.exec(headers.range ?? '')?.[0]);
@@ -102,7 +103,7 @@ describe('A list of origins', () => {
     async (control) => {
       const { a, b, edge } = await pair((_request, response) => {
         response.writeHead(200, { 'cache-control': control, etag: '"1"', 'content-length': 8 });
-        response.write('abc', () => setTimeout(() => response.destroy(), 20));
+        response.write('abc', () => void elapse(20, 'slowness').then(() => response.destroy()));
       });
       await expect(edge.get('/one-time-link')).rejects.toThrow();
       expect([...a.seen, ...b.seen].filter(({ headers }) => headers.range)).toEqual([]);

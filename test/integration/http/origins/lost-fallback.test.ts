@@ -2,6 +2,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { demandClock } from '../../../../node/platform/clock.ts';
 import { http, until } from '../../../e2e/daemon.ts';
 import { startEdge } from '../../../support/edge-under-test.ts';
+import { elapse } from '../../../support/real-time.ts';
 import { StepClock } from '../../../support/step-clock.ts';
 import { startOrigin } from '../origin.ts';
 
@@ -30,7 +31,7 @@ it.each([{}, { authorization: 'Bearer a' }])(
     await time.advance(120_000);
     origin.handler = (_, response) => {
       void time.advance(120_000);
-      setTimeout(() => response.end('new'), 1.5 * TIMEOUT_MS);
+      void elapse(1.5 * TIMEOUT_MS, 'slowness').then(() => response.end('new'));
     };
     expect(await http({ url, headers })).toMatchObject({ status: 200, text: 'new' });
     expect(origin.seen).toHaveLength(2);

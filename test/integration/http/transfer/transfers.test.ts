@@ -11,7 +11,7 @@ import { BlobFiles } from '../../../../node/storage/blobs/files.ts';
 import type { Manifest } from '../../../../protocol/core/ports/blobs.ts';
 import { collect } from '../../../contract/storage/blobs/contract.ts';
 import { installed } from '../../../support/programs.ts';
-import { pause, until } from '../../p2p/network/cluster.ts';
+import { until } from '../../p2p/network/cluster.ts';
 import { chunksOf, fetchAll, introduce, manifestAt, openTransferPop, type TransferPop } from './pop.ts';
 
 let server: TransferPop;
@@ -165,13 +165,7 @@ describe('HttpsTransfers', () => {
     expect(threads).toHaveLength(1);
     await threads[0]?.terminate();
     await until('the thread is replaced', () => threads.length === 2);
-    for (let failed = true; failed; ) {
-      failed = await fetchAll(pop, server, manifest).then(
-        () => false,
-        () => true,
-      );
-      if (failed) await pause(20);
-    }
+    await expect.poll(() => fetchAll(pop, server, manifest).then(() => true)).toBe(true);
     expect(pop.metrics.total('errors_total', { code: 'WORKER_FAILED' })).toBe(1);
     await pop.close();
   });

@@ -18,6 +18,7 @@ import { seededRandom } from '../../../../protocol/core/ports/random.ts';
 import { Names } from '../../../../protocol/sites/resources.ts';
 import { Sites } from '../../../../protocol/sites/sites.ts';
 import { freePort } from '../../../support/ports.ts';
+import { elapse } from '../../../support/real-time.ts';
 import { type WebSocketClient, webSocketServer } from './web-socket-server.ts';
 
 const closing: (() => Promise<unknown> | unknown)[] = [];
@@ -254,7 +255,7 @@ describe('JetstreamConnector', () => {
   });
 
   it.each(['accepts and closes', 'refuses'])('waits longer each time for a server that %s', async (what) => {
-    const server = await webSocketServer((client) => setTimeout(client.cut, 10));
+    const server = await webSocketServer((client) => void elapse(10, 'slowness').then(client.cut));
     if (what === 'refuses') await server.close();
     else closing.push(() => server.close());
     const waits: number[] = [];

@@ -9,16 +9,8 @@ import { popIdOf } from '../../../../protocol/cluster/membership/pop-key.ts';
 import { issueRevocations } from '../../../../protocol/cluster/membership/revocation.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
 import { RAW_PROTOCOLS, RAW_TOPICS } from '../../../support/raw-messages.ts';
-import {
-  certify,
-  createOperator,
-  newKey,
-  type Operator,
-  pause,
-  startPop,
-  type TestPop,
-  until,
-} from './cluster.ts';
+import { elapse } from '../../../support/real-time.ts';
+import { certify, createOperator, newKey, type Operator, startPop, type TestPop, until } from './cluster.ts';
 import { admissionFrame, dial, openAdmission, type RawPeer, startRawPeer } from './raw-peer.ts';
 
 const closing: (() => Promise<unknown>)[] = [];
@@ -74,8 +66,6 @@ describe('Admission of unauthenticated peers', () => {
       expect(bytes).toBe(0);
     }
     await rogue.services.pubsub.publish(topic, Buffer.from('evil'));
-    await pause(300);
-    expect(received).toEqual([]);
     await first.gossip.publish(RAW_TOPICS.notices, Buffer.from('among ourselves'));
     await until('the admitted peer received it', () => received.length === 1);
     expect(received).toEqual([first.self]);
@@ -86,6 +76,7 @@ describe('Admission of unauthenticated peers', () => {
 
     await until('the peer is disconnected', () => connection.status !== 'open');
     expect(performance.now() - opened).toBeGreaterThan(4_000);
+    expect(received).toEqual([first.self]);
     await until(
       'the deadline is counted',
       () => first.metrics.total('admissions_total', { result: 'ADMIT_TIMEOUT' }) === 1,
@@ -222,7 +213,7 @@ describe('Admission by certificate', () => {
     expect(first.certificateOf(second.self)).toBeUndefined();
     // The peer exchange carries the list to the third PoP.
     await until('disconnected everywhere', () => !third.peers.connected().includes(second.self));
-    await pause(1500);
+    await elapse(1500, 'silence');
     expect(first.peers.connected()).toEqual([third.self]);
     await expect(
       first.streams.call(second.self, RAW_PROTOCOLS.notices, new Uint8Array(), { deadlineMs: 500 }),

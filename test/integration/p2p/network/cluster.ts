@@ -8,6 +8,7 @@ import type { Clock } from '../../../../protocol/core/ports/clock.ts';
 import type { Log } from '../../../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../../../protocol/core/ports/metrics.ts';
 import type { Random } from '../../../../protocol/core/ports/random.ts';
+import { elapse } from '../../../support/real-time.ts';
 
 /** An operator's key and cluster. */
 export interface Operator {
@@ -136,8 +137,7 @@ export async function until(what: string, condition: () => boolean, withinMs = 6
   const began = performance.now();
   while (!condition()) {
     if (performance.now() - began > withinMs) throw new Error(`not within ${withinMs} ms: ${what}`);
-    await pause(10);
+    await elapse(10, 'pace');
   }
   return performance.now() - began;
 }
-export const pause = (ms: number) => new Promise<void>((resolve) => setTimeout(resolve, ms));

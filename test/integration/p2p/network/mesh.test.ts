@@ -1,3 +1,5 @@
+import { once } from 'node:events';
+import { createServer } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
 import { BROADCAST_PROTOCOL } from '../../../../node/p2p/network/broadcast.ts';
 import { startNetwork } from '../../../../node/p2p/network/network.ts';
@@ -6,12 +8,12 @@ import { popIdOf } from '../../../../protocol/cluster/membership/pop-key.ts';
 import { freePort } from '../../../support/ports.ts';
 import { IS_LONG } from '../../../support/programs.ts';
 import { RAW_PROTOCOLS, RAW_TOPICS } from '../../../support/raw-messages.ts';
+import { elapse } from '../../../support/real-time.ts';
 import {
   certify,
   createOperator,
   NO_TRANSFER,
   newKey,
-  pause,
   realClock,
   recorder,
   startPop,
@@ -45,6 +47,15 @@ const cluster = async (count: number, atOnce = count): Promise<TestPop[]> => {
   }
   return all;
 };
+
+/** Ends the next `count` connections to a port, and leaves it closed. */
+async function failDials(port: number, count: number): Promise<void> {
+  const server = createServer((socket) => {
+    socket.destroy();
+    if (--count === 0) server.close();
+  });
+  await once(server.listen(port, '127.0.0.1'), 'close');
+}
 
 describe('Mesh', () => {
   it('discovers all of eight PoPs from one bootstrap address', async () => {
@@ -111,7 +122,7 @@ describe('Mesh', () => {
     const repeat = async (text: string, isDone: () => boolean, from = author) => {
       while (!isDone()) {
         await from.gossip.publish(RAW_TOPICS.catalogue, Buffer.from(text));
-        await pause(5);
+        await elapse(5, 'pace');
       }
     };
     await repeat('hello', () => direct(listener) > 0 && direct(last) > 0);
@@ -137,9 +148,10 @@ describe('Mesh', () => {
   it('connects when the bootstrap PoP starts last', async () => {
     const operator = createOperator();
     const key = newKey();
-    const listen = `/ip4/127.0.0.1/tcp/${await freePort()}`;
+    const port = await freePort();
+    const listen = `/ip4/127.0.0.1/tcp/${port}`;
     const early = await start(operator, { bootstrap: [`${listen}/p2p/${popIdOf(key)}`] });
-    await pause(1500);
+    await failDials(port, 2);
     expect(early.peers.connected()).toEqual([]);
     await start(operator, { privateKey: key, listen: [listen] });
     await until('connected', () => early.peers.connected().length === 1);
@@ -170,11 +182,9 @@ describe('Mesh', () => {
       received += 1;
       return { verdict: 'accept' };
     });
-    for (let i = 0; i < 400 && received === 0; i += 1) {
-      await first.gossip.publish(RAW_TOPICS.notices, Buffer.from(`are you there ${i}`));
-      await pause(100);
-    }
-    expect(received).toBeGreaterThan(0);
+    let sent = 0;
+    const ask = () => first.gossip.publish(RAW_TOPICS.notices, Buffer.from(`are you there ${sent++}`));
+    await expect.poll(() => ask().then(() => received), { interval: 100 }).toBeGreaterThan(0);
     back.streams.handle(RAW_PROTOCOLS.name, async () => Uint8Array.of(1));
     const answer = await first.streams.call(back.self, RAW_PROTOCOLS.name, new Uint8Array(), {
       deadlineMs: 60_000,
@@ -187,12 +197,13 @@ describe('Mesh', () => {
     const key = newKey();
     const listen = `/ip4/127.0.0.1/tcp/${await freePort()}`;
     const own = `${listen}/p2p/${popIdOf(key)}`;
+    const absent = await freePort();
     const pop = await start(operator, {
       privateKey: key,
       listen: [listen],
-      bootstrap: [own, listen, '/ip4/127.0.0.1/tcp/1'],
+      bootstrap: [own, listen, `/ip4/127.0.0.1/tcp/${absent}`],
     });
-    await pause(1500);
+    await failDials(absent, 2);
     expect(pop.peers.connected()).toEqual([]);
   });
 
@@ -299,7 +310,8 @@ describe('Mesh', () => {
       },
     );
     // According to its clock, all certificates have expired, including its own.
-    await pause(1500);
+    await until('an admission has failed', () => first.metrics.total('admissions_total') > 0);
+    await until('its connection has ended', () => first.peers.connected().length === 0);
     expect(network.peers.connected()).toEqual([]);
     expect(network.certificateOf(network.self)?.pop).toBe(network.self);
     skewMs = 0;

@@ -30,7 +30,7 @@ class End extends EventTarget {
     writev: (chunks, done) => {
       const data = Buffer.concat(chunks.map(({ chunk }) => chunk));
       this.sent.push(data);
-      setTimeout(() => this.other?.receive(data));
+      setImmediate(() => this.other?.receive(data));
       done();
     },
   }).on('drain', () => this.dispatchEvent(new Event('drain')));

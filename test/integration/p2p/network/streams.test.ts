@@ -15,6 +15,7 @@ import { encode } from '../../../../protocol/core/wire/codec.ts';
 import { pack } from '../../../../protocol/core/wire/packing.ts';
 import { collectGarbage } from '../../../support/collect-garbage.ts';
 import { RAW_PROTOCOLS, RAW_TOPICS } from '../../../support/raw-messages.ts';
+import { elapse } from '../../../support/real-time.ts';
 import { hasLoopbackNetwork } from '../../../support/system.ts';
 import {
   certify,
@@ -22,7 +23,6 @@ import {
   NO_TRANSFER,
   newKey,
   type Operator,
-  pause,
   startPop,
   type TestPop,
   until,
@@ -96,7 +96,7 @@ describe('Network with a malicious client', () => {
     const { operator, victim, honest } = await pair();
     const { connection } = await attacker(operator, victim);
     victim.streams.handle(RAW_PROTOCOLS.charter, async () => {
-      await pause(50);
+      await elapse(50, 'slowness');
       return Uint8Array.of(1);
     });
     const stream = await connection.newStream(charter.id);
@@ -172,9 +172,10 @@ describe('Network with a malicious client', () => {
     for (let call = 1; call <= 5_000; call += 1) {
       if (stream.status !== 'open') break;
       stream.send(frame(0, call, CALL));
-      if (call % 100 === 0) await pause(1);
+      if (call % 100 === 0) await elapse(1, 'pace');
     }
-    await pause(500);
+    await until('calls are answered', () => answered > 0);
+    await elapse(500, 'silence');
     // The stream's window and the limit on calls in progress bound this number.
     expect(answered).toBeLessThan(64);
     expect(
@@ -209,7 +210,7 @@ describe('Network with a malicious client', () => {
     expect(kinds).toEqual(records.map(() => REPLY));
     expect(victim.metrics.total('errors_total', { code: 'ADMIT_CERTIFICATE' })).toBe(4);
     expect([...victim.known()].sort()).toEqual([honest.self, self].sort());
-    await pause(1200);
+    await elapse(1200, 'silence');
     expect(victim.peers.connected()).toContain(honest.self);
   });
 
@@ -234,13 +235,8 @@ describe('Network with a malicious client', () => {
       node.services.pubsub.getSubscribers(topic).some((peer) => peer.equals(outsider.peerId)),
     );
     // Gossipsub builds its mesh over several heartbeats and loses earlier messages, so publish until one arrives.
-    const insist = async (what: string, publish: () => Promise<unknown>, arrived: () => boolean) => {
-      for (let attempt = 0; attempt < 100 && !arrived(); attempt += 1) {
-        await publish();
-        await pause(300);
-      }
-      expect(arrived(), what).toBe(true);
-    };
+    const insist = (message: string, publish: () => Promise<unknown>, arrived: () => boolean) =>
+      expect.poll(async () => arrived() || publish().then(arrived), { message, interval: 300 }).toBe(true);
     const verdicts = (verdict: string) => victim.metrics.total('gossip_received_total', { verdict });
     await insist(
       'an author without a certificate is ignored',
@@ -293,7 +289,7 @@ describe('Network with a malicious server', () => {
     await expect(first).rejects.toMatchObject({ code });
     // The incomplete frame blocks the stream until it counts as stalled.
     if (name === 'half a reply') {
-      await pause(1_800);
+      await elapse(1_800, 'expiry');
       await expect(
         victim.streams.call(self, RAW_PROTOCOLS.charter, new Uint8Array(), { deadlineMs: 300 }),
       ).rejects.toMatchObject({ code: 'PEER_TIMEOUT' });

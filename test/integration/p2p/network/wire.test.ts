@@ -2,7 +2,9 @@ import { randomBytes } from 'node:crypto';
 import { connect } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
 import { collectGarbage } from '../../../support/collect-garbage.ts';
-import { createOperator, pause, startPop, type TestPop, until } from './cluster.ts';
+import { elapse } from '../../../support/real-time.ts';
+import { settled } from '../../../support/step-clock.ts';
+import { createOperator, startPop, type TestPop, until } from './cluster.ts';
 import { dial, type RawPeer, startRawPeer } from './raw-peer.ts';
 
 const pops: TestPop[] = [];
@@ -30,7 +32,7 @@ function sendRaw(port: number, bytes: Uint8Array, stay: boolean): Promise<void> 
     });
     socket.on('error', () => undefined);
     socket.on('close', () => resolve());
-    setTimeout(() => socket.destroy(), 300);
+    void elapse(300, 'pace').then(() => socket.destroy());
   });
 }
 
@@ -84,7 +86,7 @@ describe('libp2p listener', () => {
       raw.maConn.send(randomBytes(1 + i * 50));
       // A header with a valid version reaches deeper into the yamux parser.
       raw.maConn.send(Buffer.concat([Buffer.from([0, i % 5, 0, i % 16]), randomBytes(8)]));
-      await pause(20);
+      await elapse(20, 'pace');
       await connection.close().catch(() => undefined);
     }
     const second = await start(operator, { bootstrap: victim.addresses() });
@@ -100,14 +102,17 @@ describe('libp2p listener', () => {
     const connection = await dial(rogue, victim.addresses()[0] ?? '');
     collectGarbage();
     const before = process.memoryUsage();
+    const openings: Promise<void>[] = [];
     for (let i = 0; i < 300 && connection.status === 'open'; i += 1) {
       const opened = connection.newStream('/presage/chunk/1').then(
         (stream) => stream.abort(new Error('no')),
         () => undefined,
       );
+      openings.push(opened);
       if (i % 30 === 0) await opened;
     }
-    await pause(500);
+    await Promise.all(openings);
+    await settled();
     collectGarbage();
     const after = process.memoryUsage();
     const held = ({ heapUsed, external }: NodeJS.MemoryUsage) => heapUsed + external;

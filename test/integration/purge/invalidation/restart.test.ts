@@ -5,8 +5,9 @@ import { Level } from 'level';
 import { describe, expect, it } from 'vitest';
 import { standaloneNetwork } from '../../../../node/cluster/standalone.ts';
 import { plainReplica } from '../../../../protocol/replication/catalogue/held-replica.ts';
+import { elapse } from '../../../support/real-time.ts';
 import { resource, tag, url } from '../../../unit/purge/invalidation/pops.ts';
-import { pause, recorder, until } from '../../p2p/network/cluster.ts';
+import { recorder, until } from '../../p2p/network/cluster.ts';
 import { type ChildReport, named } from './killed.ts';
 import { openPop, withDirectory } from './pop.ts';
 
@@ -79,7 +80,7 @@ async function runUntilKilled(
   });
   try {
     await until('the child is at work', () => count > 20, 90_000);
-    await pause(20 * run);
+    await elapse(20 * run, 'chance');
   } finally {
     child.kill('SIGKILL');
     await ended;

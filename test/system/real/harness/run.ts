@@ -1,5 +1,5 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect, isDeepStrictEqual } from 'node:util';
+import { elapse } from '../../../support/real-time.ts';
 import { Reader } from '../programs/browsers.ts';
 import { isCheck, type Relay, type Route } from '../relay.ts';
 import type { Stage } from '../stage.ts';
@@ -117,7 +117,7 @@ export class Run {
 
   /** Repeats a step that only reads, until it sees what the direct run saw. Other PoPs follow a write with a delay. */
   async soon(name: string, user: User, work: Work): Promise<void> {
-    for (const end = performance.now() + SOON_MS; ; await sleep(200)) {
+    for (const end = performance.now() + SOON_MS; ; await elapse(200, 'pace')) {
       const value = await this.#see(name, user, work);
       if (!this.#comparison || performance.now() > end || isDeepStrictEqual(value, this.#expected))
         return this.#judge(name, value);
@@ -129,7 +129,7 @@ export class Run {
   async later(name: string, user: User, work: Work): Promise<void> {
     if (this.#comparison?.hasPreset) {
       await this.#comparison.check?.();
-      await sleep(LATER_MS);
+      await elapse(LATER_MS, 'expiry');
       this.#isAhead = false;
     }
     const known = new Set(this.#door.requests.map(({ target }) => target));
@@ -204,7 +204,8 @@ export class Run {
 
   async #quiet(): Promise<void> {
     const requests = this.#comparison?.origin.requests ?? [];
-    for (let seen = 0; !requests.slice(seen).every(isCheck); await sleep(QUIET_MS)) seen = requests.length;
+    for (let seen = 0; !requests.slice(seen).every(isCheck); await elapse(QUIET_MS, 'silence'))
+      seen = requests.length;
   }
 }
 
