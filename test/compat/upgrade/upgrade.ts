@@ -13,7 +13,7 @@ import { rollingUpgrade } from './rolling.ts';
 /** The first release that works in one cluster with later ones. */
 const FIRST_COMPATIBLE = 'a4e6b54';
 /** The whole hash, because a shallow clone can fetch a commit only by that. */
-const LATEST = '30aadf724d93710b1c28b84e4a86be4a28e29cd7';
+const LATEST = '2875b4e3e94901a2db3b3d51964cbf4d27c272bc';
 const USAGE = `Usage: npm run test:upgrade -- [COMMIT] [--short]
 
 Upgrades five PoPs from COMMIT [${LATEST.slice(0, 8)}] to this checkout, one at a time, under load with purges, and checks
