@@ -18,6 +18,11 @@ const WITH_304 = new Set([
   'last-modified',
   'via',
 ]);
+/**
+ * Stored fields by which a browser decides whether another site may use a response. It checks them on each one, also on a
+ * 304 for a script's own `If-None-Match`. Policies for the body stay out: the nonce of one would not fit the client's copy.
+ */
+const CROSS_ORIGIN = /^(?:access-control-.*|cross-origin-resource-policy|timing-allow-origin)$/;
 /** Multipart boundary. It is random for each process, so that a body cannot be prepared to contain it. */
 const BOUNDARY = `presage-${randomBytes(12).toString('hex')}`;
 
@@ -39,7 +44,9 @@ export function narrowed(reply: Reply, request: EdgeRequest, now: number): Reply
 /** Returns a reply that only describes the response, such as a 304. */
 export function withoutBody(reply: Reply, status: number, added: Fields = []): Reply {
   // Keep all fields of a response that has just arrived. Its client must not miss one such as Set-Cookie.
-  const kept = reply.source.stored ? reply.fields.filter(([name]) => WITH_304.has(name)) : reply.fields;
+  const kept = reply.source.stored
+    ? reply.fields.filter(([name]) => WITH_304.has(name) || CROSS_ORIGIN.test(name))
+    : reply.fields;
   return { ...reply, status, fields: [...kept, ...added], body: NO_BODY };
 }
 

@@ -172,6 +172,23 @@ describe.each(ROADS)('Through $name', (road) => {
         expect(received.fields).toMatchObject({ etag: '"a"', 'cache-control': 'max-age=100' });
     });
 
+    it.each<[Fields, number]>([
+      [{ 'if-none-match': '"a"' }, 304],
+      [{ 'if-match': '"b"' }, 412],
+      [{ range: 'bytes=0-1' }, 206],
+    ])('keeps what a browser checks for %j', async (conditions, status) => {
+      const checked = {
+        'access-control-allow-origin': 'https://app.example',
+        'access-control-allow-credentials': 'true',
+        'access-control-expose-headers': 'etag',
+        'cross-origin-resource-policy': 'cross-origin',
+        'timing-allow-origin': '*',
+      };
+      const path = edge.path();
+      await edge.first(path, { fields: { ...FIELDS, ...checked } });
+      expect(await edge.ask(path, conditions)).toMatchObject({ status, fields: checked, forwarded: undefined });
+    });
+
     it('does not compare with Date if Last-Modified is missing', async () => {
       const path = edge.path();
       await edge.first(path, { fields: { date: date(-50), 'cache-control': 'max-age=100' } });
