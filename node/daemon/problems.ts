@@ -137,7 +137,7 @@ const diskOf = ({ dataDir }: Pick<Config, 'dataDir'>): string => `the disk of ${
 
 const diskRemedy = (code: string, config: Pick<Config, 'dataDir'>): string =>
   code === 'STORE_FULL'
-    ? `free space on ${diskOf(config)}`
+    ? `free space or inodes on ${diskOf(config)}`
     : `check that ${diskOf(config)} works and is writable`;
 
 function* resourceProblems({
@@ -145,13 +145,15 @@ function* resourceProblems({
   config,
   memory,
 }: Examined): Iterable<Problem> {
-  if (replicas.writeFailure) {
-    const what = `responses cannot be written (${replicas.writeFailure})`;
+  const full = disks.set.working.filter((disk) => disks.set.spaces[disk]!.isExhausted);
+  const writeFailure = full.length > 0 ? 'STORE_FULL' : replicas.writeFailure;
+  if (writeFailure) {
+    const what = `responses cannot be written (${writeFailure})`;
     yield problem(
       'RESPONSES_UNWRITABLE',
       what,
-      diskRemedy(replicas.writeFailure, {
-        dataDir: disks.set.working.map((disk) => disks.paths[disk]).join(' or '),
+      diskRemedy(writeFailure, {
+        dataDir: (full.length > 0 ? full : disks.set.working).map((disk) => disks.paths[disk]).join(' or '),
       }),
     );
   }

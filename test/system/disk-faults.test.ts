@@ -37,7 +37,8 @@ async function start(dataDir: string, { url }: TestOrigin, ...flags: string[]): 
 
 function smallDisk({ skip }: TestContext): string {
   const directory = scratch(onTestFinished);
-  const isMounted = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=40m', 'tmpfs', directory]).status === 0;
+  const isMounted =
+    spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=40m,nr_inodes=1000', 'tmpfs', directory]).status === 0;
   skip(!available('the right to mount a file system, as root or with `unshare -rm`,', isMounted));
   onTestFinished(() => void execFileSync('umount', ['--lazy', directory]));
   return directory;
@@ -48,6 +49,46 @@ async function purgeOnFullDisk(daemon: Daemon): Promise<void> {
   expect(() => writeFileSync(join(daemon.dataDir, 'filler'), Buffer.alloc(40 << 20))).toThrow(/ENOSPC/);
   for (let n = 0; n < 30; n += 1) await purge(daemon, `/other/${n}`);
 }
+
+/** Creates empty files until the disk has no inode left. */
+function takeInodes({ dataDir }: Daemon): void {
+  mkdirSync(join(dataDir, 'filler'));
+  expect(() => {
+    for (let n = 0; ; n += 1) writeFileSync(join(dataDir, 'filler', `${n}`), '');
+  }).toThrow(/ENOSPC/);
+}
+
+describe('Daemon on a disk without inodes', () => {
+  const SMALL_STORE = ['--storage-budget', '32MiB', '--storage-max-object', '4MiB'];
+  const isHit = async (daemon: Daemon, path: string) =>
+    /; hit/.test(String((await get(daemon, path)).headers['cache-status']));
+
+  it.for([50_000, 600_000])('evicts old responses for new ones of %i bytes', async (size, context) => {
+    const server = await origin();
+    server.sizeOf = (path) => (path.startsWith('/old') ? 600_000 : size);
+    const daemon = await start(smallDisk(context), server, ...SMALL_STORE);
+    for (let n = 0; n < 20; n += 1) await get(daemon, `/old/${n}`);
+    await until('all are stored', async () => (await status(daemon)).storage.replicas === 20);
+    takeInodes(daemon);
+    for (let n = 0; n < 2_000_000 / size; n += 1)
+      await until(`response ${n} is stored`, () => isHit(daemon, `/new/${n}`));
+    await until('nothing is missing', async () => (await status(daemon)).lacks.length === 0);
+  });
+
+  it('says so if it has nothing to evict, and recovers', async (context) => {
+    const server = await origin();
+    server.sizeOf = () => 600_000;
+    const daemon = await start(smallDisk(context), server, ...SMALL_STORE);
+    takeInodes(daemon);
+    expect((await get(daemon, '/file')).body).toHaveLength(600_000);
+    await expect
+      .poll(async () => (await status(daemon)).lacks.join())
+      .toContain('responses cannot be written (STORE_FULL)');
+    rmSync(join(daemon.dataDir, 'filler'), { recursive: true });
+    await until('it is stored', () => isHit(daemon, '/file'));
+    expect((await status(daemon)).lacks).toEqual([]);
+  });
+});
 
 describe('Daemon on a faulty disk', () => {
   it.each([

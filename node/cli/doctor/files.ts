@@ -75,6 +75,7 @@ async function checkListedDisk({ path, budget }: DiskSpec): Promise<Finding> {
   const [size, free] = [found.bsize * found.blocks, found.bsize * found.bavail];
   const message = `${path}: ${bytes(free)} of ${bytes(size)} free for a budget of ${bytes(budget)}`;
   const remedy = 'Free disk space, or lower its budget in storage.disks.';
+  if (found.files > 0 && found.ffree === 0) return failure(`${path} has no free inodes`, remedy);
   if (free < FREE_MIN) return failure(message, remedy);
   return size < budget ? warning(message, remedy) : ok(message);
 }

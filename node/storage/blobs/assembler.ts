@@ -97,9 +97,11 @@ export class ChunkAssembler implements BlobAssembler {
       await host.space.reserve(Math.max(0, reserved - alreadyCounted));
       if (alreadyCounted > reserved) host.space.release(alreadyCounted - reserved);
       counted = reserved;
-      const file = await calls.run(
-        () => withFolder(host.path, () => open(host.path, constants.O_RDWR | constants.O_CREAT, 0o600)),
-        (late) => late.close(),
+      const file = await host.space.withRoom(() =>
+        calls.run(
+          () => withFolder(host.path, () => open(host.path, constants.O_RDWR | constants.O_CREAT, 0o600)),
+          (late) => late.close(),
+        ),
       );
       opened = file;
       const present = alreadyCounted > 0 || encrypted ? (await calls.run(() => file.stat())).size : 0;

@@ -5,6 +5,7 @@ import { type BlobHash, isBlobHash } from '../../../protocol/core/ids.ts';
 import { totalLength } from '../../../protocol/core/total-length.ts';
 import { callsTo, type DiskCalls, isHang } from '../disks/calls.ts';
 import { DISK_FOLDERS, hasVanished } from '../disks/label.ts';
+import { isOutOfSpace } from '../disks/space.ts';
 import {
   type BlobFrame,
   type BlobName,
@@ -24,8 +25,12 @@ const SHARD = /^[0-9a-f]{2}$/;
 export function diskError(error: unknown, what: string): PresageError {
   if (error instanceof PresageError) return error;
   const code = (error as NodeJS.ErrnoException).code;
-  const full = code === 'ENOSPC' || code === 'EDQUOT';
-  return new PresageError(full ? 'STORE_FULL' : 'STORE_IO', `${what}: ${String(error)}`, { code }, error);
+  return new PresageError(
+    isOutOfSpace(code) ? 'STORE_FULL' : 'STORE_IO',
+    `${what}: ${String(error)}`,
+    { code },
+    error,
+  );
 }
 
 export const isMissing = (error: unknown): boolean => (error as NodeJS.ErrnoException).code === 'ENOENT';

@@ -251,27 +251,25 @@ export class Spool implements BlobWriter {
     this.#reserved += bytes;
   }
 
-  /** Writes all bytes. If the disk is full, frees space and tries once more. */
+  /** Writes all bytes. */
   async #put(fd: number, pieces: readonly Uint8Array[], position: number): Promise<void> {
+    const { space, calls } = this.#host;
     const length = totalLength(pieces);
-    let hasFreed = false;
     // On a nearly full disk, a write can be partial, and only the next one reports the error.
-    for (let done = 0; done < length; )
-      try {
-        const rest = done === 0 ? pieces : [Buffer.concat(pieces).subarray(done)];
-        done += (await this.#host.calls.run(() => writeFile(fd, rest, position + done))).bytesWritten;
-      } catch (error) {
-        if (hasFreed || diskError(error, '').code !== 'STORE_FULL') throw error;
-        hasFreed = true;
-        await this.#host.space.free(Math.max(length, CHUNK_BYTES));
-      }
+    for (let done = 0; done < length; ) {
+      const rest = done === 0 ? pieces : [Buffer.concat(pieces).subarray(done)];
+      const write = () => calls.run(() => writeFile(fd, rest, position + done));
+      done += (await space.withRoom(write, length)).bytesWritten;
+    }
   }
 
   async #open(): Promise<OpenFile> {
-    const { path, calls } = this.#host;
-    const fd = await calls.run(
-      () => withFolder(path, () => openFile(path, 'wx+', 0o600)),
-      (late) => closeFile(late).then(() => rm(path)),
+    const { path, calls, space } = this.#host;
+    const fd = await space.withRoom(() =>
+      calls.run(
+        () => withFolder(path, () => openFile(path, 'wx+', 0o600)),
+        (late) => closeFile(late).then(() => rm(path)),
+      ),
     );
     this.#file = new OpenFile(fd, {
       load: (position, length) => this.#load(fd, position - HEADER_BYTES, length),

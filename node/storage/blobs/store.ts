@@ -317,22 +317,26 @@ class FileBlobs implements Blobs {
   }
 
   #host(disk: number) {
+    const { space, files } = this.#disks[disk]!;
     return {
       disk,
-      space: this.#disks[disk]!.space,
-      calls: this.#disks[disk]!.files.calls,
+      space,
+      calls: files.calls,
       failed: (error: PresageError) => {
         this.#options.disks.report(disk, error);
         return error;
       },
       maxObjectBytes: this.#options.maxObjectBytes,
+      // The eviction is outside the blob's turn, because it waits for deletions, which take turns too.
       commit: (frame: BlobFrame, from: string, reserved: number, sealed: FileStamp) =>
-        this.#serialized(frame.hash, () => {
-          this.#committing.add(frame.hash);
-          return this.#commit(frame, disk, from, reserved, sealed).finally(() =>
-            this.#committing.delete(frame.hash),
-          );
-        }),
+        space.withRoom(() =>
+          this.#serialized(frame.hash, () => {
+            this.#committing.add(frame.hash);
+            return this.#commit(frame, disk, from, reserved, sealed).finally(() =>
+              this.#committing.delete(frame.hash),
+            );
+          }),
+        ),
     };
   }
 

@@ -5,6 +5,14 @@ const ARRIVING_SHARE = 1 / 4;
 /** Share of the budget that larger ones leave free. The evictor starts before the disk is full, and cannot evict them. */
 const MARGIN_SHARE = 1 / 16;
 
+/** Bytes to free at least if the file system is full. Any amount deletes a file, which frees an inode too. */
+const FREED_BYTES_MIN = 1 << 20;
+/** Number of evictions for one call. Another writer may take what was freed, and a new folder needs an inode of its own. */
+const EVICTIONS_MAX = 3;
+
+/** Whether an error code of the system says that a disk or a quota has no blocks or no inodes left. */
+export const isOutOfSpace = (code: unknown): boolean => code === 'ENOSPC' || code === 'EDQUOT';
+
 /** A part of the store that keeps files on a disk. */
 export interface SpaceUser {
   /** Bytes of the budget that it takes, without its reservations. */
@@ -27,6 +35,8 @@ interface Waiter extends PromiseWithResolvers<void> {
 /** The budget of a disk. Blobs and entries get their space before they are written, in the order in which they ask. */
 export class DiskSpace {
   readonly budget: number;
+  /** Whether the last call of `withRoom` has failed for lack of space. */
+  isExhausted = false;
   readonly #users: SpaceUser[] = [];
   readonly #waiters: Waiter[] = [];
   #reserved = 0;
@@ -153,6 +163,24 @@ export class DiskSpace {
     let freed = 0;
     for (const user of this.#users) if (freed < bytes) freed += await user.free(bytes - freed).catch(() => 0);
     return freed;
+  }
+
+  /**
+   * Runs a call that creates, renames or writes a file. The file system can run out of blocks or inodes although the budget
+   * has room. This then evicts, and repeats the call.
+   */
+  async withRoom<T>(call: () => Promise<T>, bytes = 0): Promise<T> {
+    for (let evictions = 0; ; evictions += 1)
+      try {
+        const result = await call();
+        this.isExhausted = false;
+        return result;
+      } catch (error) {
+        if (!isOutOfSpace((error as NodeJS.ErrnoException).code)) throw error;
+        if (evictions < EVICTIONS_MAX && (await this.free(Math.max(bytes, FREED_BYTES_MIN))) > 0) continue;
+        this.isExhausted = true;
+        throw error;
+      }
   }
 
   async #serve(): Promise<void> {

@@ -19,8 +19,8 @@ export const isHeld = (position: number): boolean => segmentAt(position) === 0;
 export interface SegmentLogOptions extends SegmentHome, Pick<World, 'clock' | 'log' | 'metrics'> {
   /** Number of the disk. */
   readonly number: number;
-  /** Called for each write that fails. */
-  readonly failed?: (error: PresageError) => void;
+  /** Called for each write that fails, with the number of failures in a row. */
+  readonly failed?: (error: PresageError, times: number) => void;
 }
 
 /** Entries in the order in which they were appended, in segments. The oldest segment is always removed first. */
@@ -44,6 +44,7 @@ export class SegmentLog {
   #mustSync = false;
   #cancelSync: (() => void) | undefined;
   #failure: PresageError | undefined;
+  #failures = 0;
 
   private constructor(options: SegmentLogOptions, segmentBytes: number, segments: readonly Segment[]) {
     this.#options = options;
@@ -197,11 +198,13 @@ export class SegmentLog {
       this.#failure = failure;
       // The sync timer retries the write.
       this.#scheduleSync(false);
-      this.#options.failed?.(failure);
+      this.#failures += 1;
+      this.#options.failed?.(failure, this.#failures);
       throw failure;
     }
     if (this.#failure) this.#options.log.info('the store can be written again');
     this.#failure = undefined;
+    this.#failures = 0;
     this.#scheduleSync(isSynced);
   }
 

@@ -22,6 +22,7 @@ import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { guarded, isHang } from '../disks/calls.ts';
 import type { DiskSet } from '../disks/disk-set.ts';
+import { isOutOfSpace } from '../disks/space.ts';
 import { BodyCodec } from './body.ts';
 import { restoreCounts, saveCounts } from './counts-file.ts';
 import { appendDeletion, deleteAndClose, type Missed } from './deletions.ts';
@@ -657,8 +658,12 @@ function openLog(options: SegmentStoreOptions, folder: Disk, number: number): Pr
   const { disks, policy } = options;
   const calls = disks.calls[number];
   const disk = calls ? guarded(folder, calls) : folder;
-  return SegmentLog.open(
-    { ...options, disk, number, blobOf: policy.blobOf, failed: (error) => disks.report(number, error) },
-    segmentBytesFor(disks.spaces[number]!.budget),
-  );
+  const space = disks.spaces[number]!;
+  const segmentBytes = segmentBytesFor(space.budget);
+  const failed = (error: PresageError, times: number): void => {
+    disks.report(number, error);
+    // The log repeats the write by itself. Evict ever more rarely, because another program may take all that is freed.
+    if (isOutOfSpace(error.data.code) && Number.isInteger(Math.log2(times))) void space.free(segmentBytes);
+  };
+  return SegmentLog.open({ ...options, disk, number, blobOf: policy.blobOf, failed }, segmentBytes);
 }
