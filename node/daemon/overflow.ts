@@ -11,6 +11,7 @@ import type { Admitted } from '../http/admission/exchange.ts';
 import type { Edge } from '../http/edge.ts';
 import { hasCertificate } from '../http/tls/certificates.ts';
 import type { Census } from '../p2p/network/census.ts';
+import { familyOf } from '../platform/address.ts';
 
 export interface OverflowDeps extends Pick<World, 'clock' | 'metrics'> {
   readonly self: { readonly pop: PopId; readonly name: string };
@@ -49,7 +50,7 @@ export class OwnOverflow {
     const wanted = {
       site: site.id,
       region: client.region,
-      family: client.address.includes('.') ? 'v4' : 'v6',
+      family: familyOf(client.address),
       isSecure: request.secure,
       port: port ? Number(port.slice(1)) : undefined,
       bytes,

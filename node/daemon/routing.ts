@@ -18,6 +18,7 @@ import { DNS_PORT, type NameServer, nameServersOf } from '../dns/zones/name-serv
 import { sitesInZones, strayPopsOf } from '../dns/zones/sites.ts';
 import type { ZoneConfig } from '../dns/zones/zone.ts';
 import type { Census } from '../p2p/network/census.ts';
+import { familyOf, plainAddress } from '../platform/address.ts';
 import { listed } from '../platform/wording.ts';
 import { type OverflowDeps, OwnOverflow } from './overflow.ts';
 
@@ -46,7 +47,6 @@ interface OwnRoutingDeps extends OverflowDeps {
   takeBusy(): number;
 }
 
-const familyOf = (address: string): 'v4' | 'v6' => (address.includes('.') ? 'v4' : 'v6');
 const rangeOf = (address: string) => ipaddr.parse(address).range();
 
 /** Connects the router to this machine, and keeps what it has found. */
@@ -113,7 +113,7 @@ export class OwnRouting {
   requestedBy(client: string, now: number): void {
     const family = familyOf(client);
     if (now - this.#reachedAt[family] < PROVEN_MS / 10 || !isIP(client)) return;
-    const address = client.replace(/^::ffff:/, '');
+    const address = plainAddress(client);
     if (address.startsWith('127.') || address === '::1') return;
     for (const { certificate } of this.current.members.values())
       if (addressesOf(certificate).includes(address)) return;

@@ -1,5 +1,9 @@
 import { isIP, isIPv6 } from 'node:net';
 import ipaddr from 'ipaddr.js';
+import { carriesIpv4 } from '../../protocol/core/networks.ts';
+
+/** Matches every spelling of an IPv6 address that carries an IPv4 one, and few others. It saves parsing the rest. */
+const MAY_CARRY_IPV4 = /^(?:[0:]+ffff|0*64:ff9b):/i;
 
 /** Formats an address of 4 or 16 bytes. IPv6 addresses are not compressed with `::`. */
 export function addressText(bytes: Uint8Array): string {
@@ -42,13 +46,15 @@ function parseV4(text: string, out: Uint8Array): boolean {
 }
 
 /**
- * Parses the sender address of a datagram. Converts IPv4-mapped addresses (`::ffff:a.b.c.d`) to IPv4. Caches the last
- * result, because resolvers send in bursts.
+ * Parses the address of a client. One that is mapped or translated from IPv4 gets its 4 bytes, or all such clients would
+ * count as one. Caches the last result, because resolvers send in bursts.
  */
 export function senderAddress(text: string): Uint8Array {
   if (text === lastText) return lastBytes;
-  const bare = text.startsWith('::ffff:') && text.includes('.') ? text.slice(7) : text;
-  lastBytes = addressBytes(bare) ?? new Uint8Array(4);
+  const bare =
+    text.startsWith('::ffff:') && !text.includes(':', 7) && text.includes('.') ? text.slice(7) : text;
+  const bytes = addressBytes(bare) ?? new Uint8Array(4);
+  lastBytes = carriesIpv4(bytes) ? bytes.slice(-4) : bytes;
   lastText = text;
   return lastBytes;
 }
@@ -56,14 +62,22 @@ export function senderAddress(text: string): Uint8Array {
 let lastText = '';
 let lastBytes: Uint8Array = new Uint8Array(4);
 
+/** Returns the IPv4 address that an IPv6 address carries. Any other text stays as it is. */
+export function plainAddress(text: string): string {
+  const bytes = MAY_CARRY_IPV4.test(text) && isIPv6(text) ? senderAddress(text) : undefined;
+  return bytes?.length === 4 ? addressText(bytes) : text;
+}
+
+/** Returns the version of IP with which a client has set out. */
+export const familyOf = (address: string): 'v4' | 'v6' => (plainAddress(address).includes('.') ? 'v4' : 'v6');
+
 /** Returns a key for the /24 (IPv4, also mapped) or /48 (IPv6) of an address, or '' if the address is invalid. */
 export function prefixOf(address: string): string {
   const bare = withoutZone(address);
   const version = isIP(bare);
   if (version !== 6) return version === 4 ? bare.slice(0, bare.lastIndexOf('.')) : '';
-  const parsed = ipaddr.process(bare);
-  const bytes = parsed.toByteArray();
-  return bytes.slice(0, bytes.length === 4 ? 3 : 6).join('.');
+  const bytes = senderAddress(bare);
+  return bytes.subarray(0, bytes.length === 4 ? 3 : 6).join('.');
 }
 
 /** Whether an address is 127.0.0.1 or ::1, from which programs on this machine connect by default. */
@@ -77,7 +91,7 @@ export function isLocalhost(bytes: Uint8Array): boolean {
 /** Returns the first address of the /24 or /48 network. */
 export function networkOf(address: string): string {
   if (!ipaddr.isValid(address)) return '';
-  const bytes = ipaddr.process(address).toByteArray();
+  const bytes = ipaddr.process(plainAddress(address)).toByteArray();
   return ipaddr.fromByteArray(bytes.fill(0, bytes.length === 4 ? 3 : 6)).toString();
 }
 

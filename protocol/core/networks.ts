@@ -3,8 +3,22 @@ import { PresageError } from './errors.ts';
 import { getOrCreate } from './maps.ts';
 import { Trie } from './network-trie.ts';
 
-/** Length of the prefix of `::ffff:192.0.2.1`, bits. */
-const MAPPED_BITS = 96;
+/** Length of the prefix of `::ffff:192.0.2.1` and of `64:ff9b::192.0.2.1`, bits. */
+export const MAPPED_BITS = 96;
+/** The prefix with which a socket for both versions reports IPv4 (RFC 4291). */
+const MAPPED = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
+/** The prefix behind which a translator puts an IPv4 address, for a network that has only IPv6 (RFC 6052). */
+const NAT64 = [0, 0x64, 0xff, 0x9b, 0, 0, 0, 0, 0, 0, 0, 0];
+
+/** Whether an IPv6 address stands for the IPv4 address in its last four bytes. The loopback of a translator is not ours. */
+export function carriesIpv4(address: ArrayLike<number>): boolean {
+  const has = (prefix: readonly number[]): boolean => prefix.every((byte, at) => address[at] === byte);
+  return address.length === 16 && (has(MAPPED) || (has(NAT64) && address[12] !== 127));
+}
+
+/** Returns the IPv4 address for which an address stands, or else the address itself. */
+export const clientBytes = (address: readonly number[]): readonly number[] =>
+  carriesIpv4(address) ? address.slice(MAPPED_BITS / 8) : address;
 
 /** Whether text is a complete address. The library alone would also accept `10.1.3` and octal numbers. */
 export const isAddress = (text: string): boolean =>

@@ -5,7 +5,7 @@ import {
   type RuleConditions,
 } from '../cluster/charter/rule.ts';
 import { BoundedMap } from '../core/bounded-map.ts';
-import { addressBytes, networkSet } from '../core/networks.ts';
+import { addressBytes, clientBytes, networkSet } from '../core/networks.ts';
 import { cookiesIn } from './cookies.ts';
 import {
   covers,
@@ -136,7 +136,9 @@ const TESTS: Record<RequestCondition, (entries: readonly string[]) => Test['hold
       let result = known.get(address);
       if (result === undefined) {
         const bytes = addressBytes(address);
-        result = (wanted.length === 0 || isWanted(bytes)) && !isExcepted(bytes);
+        // A rule may name a client behind NAT64 by either of its addresses.
+        const forms = [bytes, clientBytes(bytes)];
+        result = (wanted.length === 0 || forms.some(isWanted)) && !forms.some(isExcepted);
         known.set(address, result);
       }
       return result;

@@ -2,7 +2,7 @@ import { isCredential } from '../../../protocol/sites/key.ts';
 import type { Config } from '../../config/config.ts';
 import type { FinishedRequest } from '../../http/cache/observation.ts';
 import { headerOf, hostOf } from '../../http/messages/messages.ts';
-import { networkOf } from '../../platform/address.ts';
+import { networkOf, plainAddress } from '../../platform/address.ts';
 import { jsonText } from '../../platform/terminal.ts';
 
 /** Formats a request that ended at `now`, Unix ms, as one line of the access log. */
@@ -15,7 +15,7 @@ export function accessLine(
   const { address, region } = request.client;
   const { method } = head;
   const time = new Date(Math.ceil(now - durationMs));
-  const client = options.client === 'network' ? networkOf(address) : address.replace(/^::ffff:(?=\d+\.)/, '');
+  const client = options.client === 'network' ? networkOf(address) : plainAddress(address);
   const url = redact(head.url);
   const protocol = `HTTP/${head.httpVersion ?? (head.httpVersionMajor === 2 ? '2.0' : '1.1')}`;
   const referer = redact(headerOf(head, 'referer'));

@@ -1,12 +1,12 @@
-import ipaddr from 'ipaddr.js';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { addressBytes, clientBytes } from '../../../protocol/core/networks.ts';
 
 const MEMBER_HOSTS_MAX = 16_384;
 
 /** Returns a key for the IPv4 address or the IPv6 /64 of a multiaddr, or '' if it has neither. */
 function hostOf(multiaddr: string): string {
   const address = /\/ip[46]\/([^/]+)/.exec(multiaddr)?.[1] ?? '';
-  return ipaddr.isValid(address) ? ipaddr.process(address).toByteArray().slice(0, 8).join('.') : '';
+  return clientBytes(addressBytes(address)).slice(0, 8).join('.');
 }
 
 /** The hosts from which members are expected to connect. */

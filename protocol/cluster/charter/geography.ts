@@ -3,7 +3,14 @@ import { PresageError } from '../../core/errors.ts';
 import type { RegionId } from '../../core/ids.ts';
 import { getOrCreate } from '../../core/maps.ts';
 import { Trie } from '../../core/network-trie.ts';
-import { isAddress, parseNetwork } from '../../core/networks.ts';
+import {
+  addressBytes,
+  carriesIpv4,
+  clientBytes,
+  isAddress,
+  MAPPED_BITS,
+  parseNetwork,
+} from '../../core/networks.ts';
 import type { Charter } from './charter.ts';
 import { COUNTRY_POSITIONS } from './countries.ts';
 import { kilometers, type PlacedPop, type Position } from './positions.ts';
@@ -102,8 +109,8 @@ export class Geography {
 
   /** Returns what the databases know of an address. */
   describe(text: string): Omit<ReturnType<CountryLookup>, 'prefixLength'> {
-    const address = isAddress(text) ? ipaddr.process(text) : undefined;
-    if (!address) return {};
+    if (!isAddress(text)) return {};
+    const address = ipaddr.fromByteArray([...clientBytes(addressBytes(text))]);
     const { country, position } = this.#lookUp(
       Uint8Array.from(address.toByteArray()),
       address.range() === 'unicast',
@@ -128,12 +135,13 @@ export class Geography {
 
   /**
    * `address` has 4 or 16 bytes in network order, of which the first `prefixLength` bits count, by default all.
-   * IPv4-mapped IPv6 addresses are treated as IPv4, and their scope is 96 higher.
+   * An IPv6 address that carries an IPv4 one is treated as that, with a scope that is 96 higher, unless the charter names it.
    */
   locate(address: Uint8Array, prefixLength = address.length * 8): Located {
     const { countries, defaultRegion } = this.#charter;
     if (address.length !== 4 && address.length !== 16) return this.#result('default', defaultRegion, 0);
-    const prefix = address.length === 16 && prefixLength >= 96 && isMapped(address) ? 96 : 0;
+    const prefix =
+      prefixLength >= MAPPED_BITS && carriesIpv4(address) && !this.#namesCarrier(address) ? MAPPED_BITS : 0;
     const family = address.length - prefix / 8 === 4 ? 'v4' : 'v6';
     const bytes = this.#masked[family];
     for (let i = 0; i < bytes.length; i += 1) {
@@ -156,6 +164,12 @@ export class Geography {
     const region = typed ?? this.#nearestTo(position ?? COUNTRY_POSITIONS.get(country ?? ''));
     const by = typed ? 'country' : region ? 'position' : 'default';
     return this.#result(by, region ?? defaultRegion, scope === 0 ? 0 : scope + prefix);
+  }
+
+  /** Whether a network of the charter lies within the prefix of an address that carries an IPv4 one, and contains it. */
+  #namesCarrier(address: Uint8Array): boolean {
+    const found = this.#networks.v6.find(address);
+    return found >= 0 && found % 256 >= MAPPED_BITS;
   }
 
   /** The same for an address as text. Invalid text gets the default region with scope 0. */
@@ -194,9 +208,3 @@ export class Geography {
 }
 
 const byteAt = (bytes: ArrayLike<number>, index: number) => bytes[index]!;
-
-/** Whether 16 bytes are `::ffff:a.b.c.d`. */
-function isMapped(address: Uint8Array): boolean {
-  for (let i = 0; i < 10; i += 1) if (address[i] !== 0) return false;
-  return address[10] === 0xff && address[11] === 0xff;
-}

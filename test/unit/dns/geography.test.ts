@@ -59,6 +59,7 @@ describe('Geography', () => {
   it('treats mapped addresses as IPv4', () => {
     expect(where('::ffff:10.1.3.9')).toEqual({ region: 'lab', scope: 96 + 24, by: 'network' });
     expect(geography.locateText('::ffff:10.1.3.9').region).toBe('lab');
+    expect(where('64:ff9b::a01:309')).toEqual({ region: 'lab', scope: 96 + 24, by: 'network' });
     expect(senderAddress('::ffff:10.1.3.9')).toEqual(Uint8Array.of(10, 1, 3, 9));
   });
 

@@ -1,6 +1,7 @@
 import { isIP } from 'node:net';
 import { addressBytes, isPrivateAddress } from '../../../../protocol/core/networks.ts';
 import { escapeText } from '../../../../protocol/sites/key.ts';
+import { plainAddress } from '../../../platform/address.ts';
 import type { LoggedRange } from './range.ts';
 
 /** One request in an access log. */
@@ -121,7 +122,7 @@ const hostOf = (authority: string): string => authority.toLowerCase().replace(/:
 export function clientOf(text: string): string {
   const [, first = ''] = /^[" ]*([^", ]*)/.exec(text) ?? [];
   const [, v6, v4] = /^\[(.+)\](?::\d+)?$|^(?:::ffff:)?(\d+\.[\d.]+)(?::\d+)?$/.exec(first) ?? [];
-  return v6 ?? v4 ?? first;
+  return v4 ?? plainAddress(v6 ?? first);
 }
 
 export const isClientAddress = (text: string): boolean => isIP(clientOf(text)) !== 0;
