@@ -20,6 +20,7 @@ import {
 } from '../messages/served-connection.ts';
 import { declareTimeouts, HEADERS_TIMEOUT_MS, type Timeouts } from '../messages/timeouts.ts';
 import type { Transit } from '../messages/transit.ts';
+import { connectPaced } from './paced-parser.ts';
 import { startInTurn, waitingOn } from './pipelining.ts';
 import { pump } from './pump.ts';
 import { feed, restoreMethod } from './purge-methods.ts';
@@ -133,7 +134,7 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
   server.on('upgrade', (message: IncomingMessage, socket: Socket, early: Buffer) => {
     // A handshake cannot be pipelined behind a response in progress.
     if (responseOn(socket)) socket.destroy();
-    else acceptUpgrade(message, early, deps.handle, () => server.emit('connection', socket));
+    else acceptUpgrade(message, early, deps.handle, () => connectPaced(server, socket));
   });
   // This event makes Node start to check the header timeout.
   server.emit('listening');

@@ -1,5 +1,6 @@
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import { connectPaced } from './paced-parser.ts';
 
 /** The methods with which plugins purge Varnish and Symfony's cache. Node's parser knows only the first. */
 export const PURGE_METHODS: ReadonlySet<string> = new Set([
@@ -20,11 +21,10 @@ export function feed(server: Server, socket: Socket, bytes: Buffer): void {
   const [method = ''] = bytes.toString('latin1', 0, 16).split(' ', 1);
   const isRenamed = PURGE_METHODS.has(method);
   if (isRenamed) renamed.set(socket, method);
-  server.emit('connection', socket);
-  socket.emit(
-    'data',
-    isRenamed ? Buffer.concat([Buffer.from('PURGE'), bytes.subarray(method.length)]) : bytes,
-  );
+  connectPaced(
+    server,
+    socket,
+  )(isRenamed ? Buffer.concat([Buffer.from('PURGE'), bytes.subarray(method.length)]) : bytes);
 }
 
 /** Also ends the connection after a purge, because the parser could not read a `BAN` that follows. */
