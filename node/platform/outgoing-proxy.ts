@@ -1,13 +1,15 @@
 import { once } from 'node:events';
 import { type ClientRequest, type IncomingMessage, request as plainRequest } from 'node:http';
 import { type RequestOptions, request as secureRequest } from 'node:https';
-import { isIP, isIPv6, type Socket } from 'node:net';
+import { isIP, isIPv6, type LookupFunction, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { BroadcastChannel } from 'node:worker_threads';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { addressBytes, networkSet } from '../../protocol/core/networks.ts';
 import { systemContext, trustSystem } from './authorities.ts';
+import { systemIo } from './io.ts';
+import { resolverOf } from './resolver.ts';
 
 // The outgoing HTTP proxy, for a PoP that reaches the Internet only through one.
 //
@@ -172,6 +174,7 @@ export class OutgoingProxy {
         }),
       },
       agent: false,
+      lookup: lookUpProxy,
       // Name the proxy, or Node would check its certificate against the Host of the tunnel.
       ...(isSecure && { secureContext: systemContext(), servername: isIP(host) ? '' : host }),
     });
@@ -198,6 +201,16 @@ export class OutgoingProxy {
     }
   }
 }
+
+/** Has the form that `node:net` expects. */
+const lookUpProxy: LookupFunction = (host, { all }, done) => {
+  resolverOf(systemIo)
+    .lookUp(host)
+    .usable.then(
+      (found) => (all ? done(null, found) : done(null, found[0]!.address, found[0]!.family)),
+      (error) => done(error, []),
+    );
+};
 
 function refusalOf(status: number, target: string): ProxyError {
   const what = `the proxy answers CONNECT ${target} with ${status}`;

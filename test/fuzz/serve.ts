@@ -51,6 +51,7 @@ const edge = new Edge(
         throw new PresageError('ORIGIN_UNREACHABLE');
       },
       conditionOf: () => 'well',
+      canDial: () => true,
       share: () => undefined,
       close: async () => undefined,
     },

@@ -46,6 +46,7 @@ export function createOrigin(given: Partial<OriginOptions>, deps: OriginDeps): O
   return {
     fetch: async (request) => fetch(routed(request)),
     conditionOf: (origins) => health.conditionOf(origins),
+    canDial: (origin) => connections.canDial(origin),
     share(counts) {
       connections.share(counts);
       return tracer === NO_TRACER ? options : undefined;

@@ -1,3 +1,4 @@
+import { isIP } from 'node:net';
 import { Readable } from 'node:stream';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
@@ -6,7 +7,8 @@ import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.t
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { FairQueue, type SlotClaim } from '../../platform/fair-queue.ts';
 import type { EventLoop, Io } from '../../platform/io.ts';
-import type { OutgoingProxy } from '../../platform/outgoing-proxy.ts';
+import { hostOf, type OutgoingProxy } from '../../platform/outgoing-proxy.ts';
+import { resolverOf } from '../../platform/resolver.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import type { RawResponse } from '../messages/origin-call.ts';
 import { endToEnd, type Fields, firstOf, forEachLine, trailingFields } from '../semantics/fields.ts';
@@ -247,6 +249,16 @@ export class ServerConnections {
       log.debug('origin request failed', { origin: server.url, reason: failure.message });
     }
     return failure;
+  }
+
+  /** See `OriginClient.canDial`. */
+  canDial(origin: string): boolean {
+    const url = new URL(origin);
+    const host = hostOf(this.#proxy?.covers(url) ? this.#proxy.url : url);
+    const resolver = resolverOf(this.#io);
+    if (isIP(host) || resolver.knows(host)) return true;
+    resolver.lookUp(host);
+    return false;
   }
 
   #poolOf(server: Server): OriginPool {

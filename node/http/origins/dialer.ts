@@ -1,3 +1,4 @@
+import type { LookupAddress } from 'node:dns';
 import { once } from 'node:events';
 import { isIP, type Socket } from 'node:net';
 import { createSecureContext, type SecureContext } from 'node:tls';
@@ -6,6 +7,7 @@ import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { systemContext, trustSystem } from '../../platform/authorities.ts';
 import type { EventLoop, Io, Timer } from '../../platform/io.ts';
 import { hostOf, type OutgoingProxy, portOf } from '../../platform/outgoing-proxy.ts';
+import { isUnknownName, resolverOf } from '../../platform/resolver.ts';
 import { isPublicAddress } from './addresses.ts';
 import type { Server } from './attempt.ts';
 import { dialError } from './failures.ts';
@@ -19,8 +21,6 @@ const MUTE_MS = 60_000;
 const MUTE_MAX = 64;
 /** Interval at which the name of an origin is looked up while its connections are in use, real ms. */
 export const LOOKUP_MS = 30_000;
-/** Age up to which further connections wait for a lookup in progress, real ms. */
-const SHARED_LOOKUP_MS = 1_000;
 
 /** Opens the connections to one origin, for requests, upgrades and gRPC alike. */
 export class OriginDialer {
@@ -37,7 +37,6 @@ export class OriginDialer {
   readonly #mute = new BoundedMap<string, number>(MUTE_MAX);
   /** The addresses of the last lookup, its time, and the time when they changed. Times are of `Io.now`. */
   #known = { addresses: '', at: 0, since: 0 };
-  #lookup: Promise<string[]> | undefined;
   #authorities: SecureContext | undefined;
 
   /** @param timeoutMs maximum time for DNS, TCP and TLS together, real ms */
@@ -61,7 +60,12 @@ export class OriginDialer {
     });
     try {
       const open = (address: string, signal: AbortSignal) => this.#open(address, protocol, signal);
-      return await race(this.#io, this.#addresses(), open, deadline.signal);
+      return await race(
+        this.#io,
+        this.#lookUp().map((found) => this.#allowed(found)),
+        open,
+        deadline.signal,
+      );
     } catch (error) {
       throw dialError(error);
     } finally {
@@ -74,43 +78,38 @@ export class OriginDialer {
    * retired: their address may be gone, and a new one would get no requests.
    */
   isUnchangedSince(time: number): boolean {
-    if (this.#io.now() >= this.#known.at + LOOKUP_MS) this.#lookUp().catch(ignore);
+    if (this.#io.now() >= this.#known.at + LOOKUP_MS) for (const found of this.#lookUp()) found.catch(ignore);
     // Keep young connections in any case, because some origins have other addresses in each DNS response.
     return this.#known.since <= time || this.#io.now() < time + LOOKUP_MS;
   }
 
-  /** Shares a lookup in progress. Node runs only a few at a time, so those of a crowd would exceed the timeout. */
-  #lookUp(): Promise<string[]> {
-    // Join only a recent lookup, so that one that hangs does not fail the connections of later requests.
-    if (this.#lookup && this.#io.now() < this.#known.at + SHARED_LOOKUP_MS) return this.#lookup;
-    const lookup = this.#resolve().finally(() => {
-      if (this.#lookup === lookup) this.#lookup = undefined;
-    });
-    this.#lookup = lookup;
-    return lookup;
+  /** Returns the addresses to dial first, and then those of a resolver that has answered too late for that. */
+  #lookUp(): Promise<string[]>[] {
+    this.#known.at = this.#io.now();
+    // Leave a name that the operator has written to the proxy. For any other, it could choose an address that is refused here.
+    if (isIP(this.#host) || (this.#proxy && this.#server.named !== 'unlisted'))
+      return [Promise.resolve([this.#host])];
+    const { usable, answer } = resolverOf(this.#io).lookUp(this.#host);
+    const late = answer.catch((error) => (isUnknownName(error) ? Promise.reject(error) : usable));
+    return [usable, late].map((found) => found.then(alternating).then(this.#noted, this.#unresolved));
   }
 
-  async #resolve(): Promise<string[]> {
-    this.#known.at = this.#io.now();
-    const found = await (this.#proxy ? this.#targetsForProxy() : addressesOf(this.#io, this.#host));
+  readonly #noted = (found: string[]): string[] => {
     const addresses = String(found.toSorted());
     if (addresses !== this.#known.addresses)
       this.#known = { ...this.#known, addresses, since: this.#io.now() };
     return found;
-  }
+  };
 
-  /** Leaves a name that the operator has written to the proxy. For any other, it could choose an address that is refused here. */
-  async #targetsForProxy(): Promise<string[]> {
-    if (this.#server.named !== 'unlisted') return [this.#host];
-    return addressesOf(this.#io, this.#host).catch((error: NodeJS.ErrnoException) => {
-      const message = `the origin refers to ${this.url.hostname}, whose address this PoP cannot check (${error.code}): name it in \`follow\`, so that the proxy looks it up`;
-      throw new PresageError('ORIGIN_REDIRECT', message, { proxyStatus: 'dns_error' }, error);
-    });
-  }
+  readonly #unresolved = (error: NodeJS.ErrnoException): never => {
+    if (!this.#proxy) throw error;
+    const message = `the origin refers to ${this.url.hostname}, whose address this PoP cannot check (${error.code}): name it in \`follow\`, so that the proxy looks it up`;
+    throw new PresageError('ORIGIN_REDIRECT', message, { proxyStatus: 'dns_error' }, error);
+  };
 
   /** The connection uses the very addresses that were checked, so a second DNS response cannot lead elsewhere. */
-  async #addresses(): Promise<string[]> {
-    const addresses = await this.#lookUp();
+  async #allowed(found: Promise<string[]>): Promise<string[]> {
+    const addresses = await found;
     const allowed = this.#server.named === 'unlisted' ? addresses.filter(isPublicAddress) : addresses;
     const now = this.#io.now();
     const rank = (address: string) => Math.max(now, this.#mute.get(address) ?? now);
@@ -168,33 +167,38 @@ export class OriginDialer {
 
 /**
  * Returns the first connection that `open` completes, and aborts the others. Node would give up on an address when it
- * tries the next.
+ * tries the next. Each list of `lookedUp` replaces the untried addresses of the one before.
  */
 function race(
   loop: EventLoop,
-  lookedUp: Promise<string[]>,
+  lookedUp: readonly Promise<string[]>[],
   open: (address: string, signal: AbortSignal) => Promise<Socket>,
   deadline: AbortSignal,
 ): Promise<Socket> {
   const { promise, resolve, reject } = Promise.withResolvers<Socket>();
   const pending = new Set<AbortController>();
+  const tried = new Set<string>();
   let untried: string[] = [];
+  let awaited = lookedUp.length;
   let stagger: Timer | undefined;
   let firstError: unknown;
+  let isOver = false;
   /** It tells the operator more than the refusal or silence of another address. */
   let tlsError: unknown;
   const stop = () => {
     loop.cancel(stagger);
     for (const attempt of pending) attempt.abort();
     pending.clear();
+    isOver = true;
   };
   const tryNext = () => {
     loop.cancel(stagger);
     const address = untried.shift();
     if (address === undefined || deadline.aborted) {
-      if (pending.size === 0) reject(tlsError ?? firstError);
+      if (pending.size === 0 && awaited === 0) reject(tlsError ?? firstError);
       return;
     }
+    tried.add(address);
     const attempt = new AbortController();
     pending.add(attempt);
     open(address, attempt.signal).then(
@@ -216,19 +220,27 @@ function race(
     stop();
     reject(tlsError ?? deadline.reason);
   });
-  lookedUp
-    .then((addresses) => {
-      untried = addresses;
-      tryNext();
-    })
-    .catch(reject);
+  for (const list of lookedUp)
+    list.then(
+      (addresses) => {
+        awaited -= 1;
+        if (isOver) return;
+        // An attempt that has just begun keeps its head start.
+        const hasNext = untried.length > 0 && pending.size > 0;
+        untried = addresses.filter((address) => !tried.has(address));
+        if (!hasNext) tryNext();
+      },
+      (error) => {
+        stop();
+        reject(error);
+      },
+    );
   return promise;
 }
 
 /** Returns the addresses of a host in the order of the system, but with alternating families (RFC 8305 §4). */
-async function addressesOf(io: Io, host: string): Promise<string[]> {
-  if (isIP(host)) return [host];
-  const families = Map.groupBy(await io.lookup(host), ({ family }) => family);
+function alternating(found: readonly LookupAddress[]): string[] {
+  const families = Map.groupBy(found, ({ family }) => family);
   return [...families.values()]
     .flatMap((own) => own.map(({ address }, rank) => ({ address, rank })))
     .sort((a, b) => a.rank - b.rank)

@@ -89,6 +89,8 @@ export interface OriginClient {
   fetch(request: OriginRequest): Promise<OriginResponse>;
   /** See `OriginHealth.conditionOf`. */
   conditionOf(origins: readonly string[]): Condition;
+  /** Whether this thread has the address of an origin, or of its proxy, even if the resolver fails. If not, it looks it up. */
+  canDial(origin: string): boolean;
   /**
    * Shares the limit of connections with clients in other threads, and returns their options. Returns `undefined` if all
    * requests must come from this one, because they are traced.

@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { coded } from '../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { isServerError } from '../../../protocol/core/origin-statuses.ts';
@@ -26,6 +27,7 @@ import { withRuledVary } from '../semantics/variants.ts';
  * ms.
  */
 const WARY_MS = 10_000;
+const ORIGINS_MAX = 4_096;
 
 type Names = Pick<EdgeContext, 'options' | 'via' | 'pop'>;
 type Deps = Pick<World, 'clock' | 'log' | 'metrics'> & Pick<Machine, 'files'>;
@@ -38,6 +40,8 @@ export class ThreadPasses {
   readonly #deps: Deps;
   readonly #origin: OriginClient;
   readonly #fetches: SharedCounts;
+  /** The origins whose addresses this thread has learned. */
+  readonly #resolved = new BoundedMap<string, true>(ORIGINS_MAX);
   /** Origin connections that this thread occupies. */
   #active = 0;
   /** Monotonic ms. */
@@ -71,8 +75,15 @@ export class ThreadPasses {
     if (origin.length > 1 || originAuth || follow || isEventStream(request.lines('accept')[0])) return false;
     this.#lacksFiles &&= this.#deps.files.shortage() !== undefined;
     if (this.#lacksFiles) return false;
+    if (!this.#canDial(origin[0] ?? resolved.site.origin)) return false;
     const hasRoom = this.#active + this.#fetches.elsewhere() < this.#context.options.originConnections / 2;
     return hasRoom && this.#deps.clock.monotonic() >= this.#waryUntil && !this.returned.has(resolved.key16);
+  }
+
+  /** The main thread has reached the origin before, so it also has its addresses while the resolver is silent. */
+  #canDial(origin: string): boolean {
+    if (!this.#resolved.has(origin) && this.#origin.canDial(origin)) this.#resolved.set(origin, true);
+    return this.#resolved.has(origin);
   }
 
   /** Throws `HTTP_*` only before the origin has got the request. */

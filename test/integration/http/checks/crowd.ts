@@ -75,6 +75,7 @@ export function askingOf(target: string, headers: Headers): Asking {
 function originOf(now: () => number, respond: (request: Asking) => Page): OriginClient {
   return {
     conditionOf: () => 'well',
+    canDial: () => true,
     share: () => undefined,
     close: async () => undefined,
     async fetch({ path, headers: fields }) {
