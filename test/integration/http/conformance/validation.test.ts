@@ -186,7 +186,11 @@ describe.each(ROADS)('Through $name', (road) => {
       };
       const path = edge.path();
       await edge.first(path, { fields: { ...FIELDS, ...checked } });
-      expect(await edge.ask(path, conditions)).toMatchObject({ status, fields: checked, forwarded: undefined });
+      expect(await edge.ask(path, conditions)).toMatchObject({
+        status,
+        fields: checked,
+        forwarded: undefined,
+      });
     });
 
     it('does not compare with Date if Last-Modified is missing', async () => {
