@@ -1,5 +1,6 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { quorumOf } from '../../../protocol/consensus/agreement/quorum.ts';
+import { SHIPPED } from '../../support/shipped.ts';
 import type { DiskConditions } from '../world/database.ts';
 import type { NetworkConditions } from '../world/links.ts';
 import type { OriginConditions, OriginResource } from '../world/origin.ts';
@@ -127,7 +128,7 @@ export function draw(
     return draws.chance(0.5) ? Math.floor((2 * draws.random.float() - 1) * most) : 0;
   };
   const hostileMs = pops > 10 ? 6_000 : draws.between(3_000, 10_000);
-  return {
+  const small: Draw = {
     pops,
     faults,
     liars,
@@ -156,6 +157,15 @@ export function draw(
     forgeries: FORGERIES.filter(() => draws.chance(0.5)),
     verify: draws.pick(['none', 'none', 'origin', 'two'] as const),
     audit: draws.pick([0.01, 0.01, 0.2]),
+  };
+  // Most stores are small, so that they evict. Hundreds of PoPs with the shipped sizes would not fit into one process.
+  if (large || extra.chance(0.7)) return small;
+  const { storage, mirror, memory } = SHIPPED;
+  return {
+    ...small,
+    storageBytes: storage.budget,
+    bytesPerSecond: mirror.bandwidth,
+    historyBytes: memory.history,
   };
 }
 

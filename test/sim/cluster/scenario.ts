@@ -1,5 +1,6 @@
-import { loadConfig } from '../../../node/config/config.ts';
+import type { Config } from '../../../node/config/config.ts';
 import type { PopEvent } from '../../../protocol/core/ports/events.ts';
+import { SHIPPED } from '../../support/shipped.ts';
 import { CoalescingClock, VirtualClock } from '../world/clock.ts';
 import { VirtualNetwork } from '../world/links.ts';
 import { ClusterNetwork } from '../world/network.ts';
@@ -40,8 +41,12 @@ const LAST_MS = 3_000;
  */
 const REST_MS = 20_000;
 const REST_PEER_MS = 2_500;
-/** `storage.memory` as a share of `storage.budget`. */
-const MEMORY_SHARE = 0.25;
+
+/** Returns the table `storage` for a budget. */
+const storageOf = (budget: number): Config['storage'] =>
+  budget === SHIPPED.storage.budget
+    ? SHIPPED.storage
+    : { ...SHIPPED.storage, budget, memory: budget / 4, maxObject: 4 << 20, objects: 10_000 };
 /** Upper bound on any honest forecast of these workloads, thousandths of a request. */
 const DEMAND_MAX = 950_000;
 
@@ -140,7 +145,7 @@ export class Scenario {
         new PeerChecker(drawn, () => clock.now),
         this.#budgets,
         new BoundsChecker(drawn.historyBytes),
-        new ReplicaChecker(drawn.storageBytes * MEMORY_SHARE),
+        new ReplicaChecker(storageOf(drawn.storageBytes).memory),
         new ProgressChecker(this.#agreement),
         new CatalogueChecker(named),
       ],
@@ -220,20 +225,13 @@ export class Scenario {
     const charter = usesHome
       ? { ...usual, sites: usual.sites.map((site) => ({ ...site, shield: 'home' as const })) }
       : usual;
-    const base = loadConfig({ env: {}, cwd: '/' });
     const config = {
-      ...base,
-      p2p: { ...base.p2p, bootstrap: pops > 1 || joiner !== undefined ? ['simulated'] : [] },
-      storage: {
-        ...base.storage,
-        budget: storageBytes,
-        memory: storageBytes * MEMORY_SHARE,
-        maxObject: 4 << 20,
-        objects: 10_000,
-      },
-      cluster: { ...base.cluster, audit },
-      mirror: { ...base.mirror, bandwidth: bytesPerSecond },
-      memory: { ...base.memory, history: historyBytes },
+      ...SHIPPED,
+      p2p: { ...SHIPPED.p2p, bootstrap: pops > 1 || joiner !== undefined ? ['simulated'] : [] },
+      storage: storageOf(storageBytes),
+      cluster: { ...SHIPPED.cluster, audit },
+      mirror: { ...SHIPPED.mirror, bandwidth: bytesPerSecond },
+      memory: { ...SHIPPED.memory, history: historyBytes },
     };
     const work = new SharedWork();
     const count = pops + (joiner === undefined ? 0 : 1);

@@ -1,7 +1,7 @@
-import { loadConfig } from '../../../node/config/config.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import { canonicalPrefix } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
+import { SHIPPED } from '../../support/shipped.ts';
 import { credentialsOf, readRevocations } from '../cluster/operator.ts';
 import { CoalescingClock, type VirtualClock } from '../world/clock.ts';
 import { VirtualNetwork } from '../world/links.ts';
@@ -27,7 +27,7 @@ export interface Message {
 }
 
 export interface ClusterOptions {
-  readonly settings: Pick<Settings, 'pops' | 'heuristic' | 'audit' | 'hasOcean'>;
+  readonly settings: Pick<Settings, 'pops' | 'sizes' | 'heuristic' | 'audit' | 'hasOcean'>;
   readonly charter: Charter;
   /** Number of log lines that each PoP keeps. */
   readonly logLines: number;
@@ -43,7 +43,7 @@ export function buildCluster(
   draws: SeededDraws,
   { settings, charter, logLines, chunkMs, origin, overhear }: ClusterOptions,
 ): SimulatedPop[] {
-  const { pops, heuristic, audit, hasOcean } = settings;
+  const { pops, sizes, heuristic, audit, hasOcean } = settings;
   const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, {
     ...LINKS,
     maxMs: hasOcean ? 15 : 60,
@@ -57,14 +57,12 @@ export function buildCluster(
     random: draws.apart().random,
     revocations: { read: readRevocations },
   });
-  const base = loadConfig({ env: {}, cwd: '/' });
   const config = {
-    ...base,
-    p2p: { ...base.p2p, bootstrap: pops > 1 ? ['simulated'] : [] },
-    http: { ...base.http, heuristic },
-    storage: { ...base.storage, budget: 256 << 20, memory: 32 << 20, objects: 10_000 },
-    cluster: { ...base.cluster, audit },
-    memory: { ...base.memory, history: 8 << 20 },
+    ...SHIPPED,
+    ...sizes,
+    p2p: { ...SHIPPED.p2p, bootstrap: pops > 1 ? ['simulated'] : [] },
+    http: { ...SHIPPED.http, heuristic },
+    cluster: { ...SHIPPED.cluster, audit },
   };
   const work = new SharedWork();
   return credentialsOf(pops, pops, charter).map(

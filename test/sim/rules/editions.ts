@@ -39,6 +39,9 @@ const VALUES: { readonly [K in keyof Unnamed]?: readonly unknown[] } = {
   ],
   requestHeaders: [{ 'x-tenant': 'a' }, { 'x-tenant': 'b' }, { cookie: false }, { authorization: false }],
   stripCookies: [true],
+  maxLifetime: ['2s', '1m'],
+  staleWhileRevalidate: ['3s', '10m'],
+  clientAddress: [false, 'passed', true],
   harmlessHeaders: [['want-digest']],
   responseHeaders: [{ 'x-served': 'a' }, { 'x-served': 'b' }],
 };
@@ -54,6 +57,8 @@ const SPECIAL: readonly Unnamed[] = [
   { from: ['10.1.0.0/16'], path: ['/app/page/1'], respond: 403 },
   { path: ['/app/private/*'], respond: 403 },
   { method: ['POST'], respond: 405 },
+  { path: ['/app/cart'], respond: 302, location: 'https://shop.example/cart' },
+  { path: ['/app/news'], respond: 503, body: 'Back soon' },
   { path: ['/app/*'], rewrite: `${REWRITTEN_PREFIX}/app/$1` },
 ];
 

@@ -3,6 +3,7 @@ import type { Charter, Normalization, Site } from '../../../protocol/cluster/cha
 import type { SiteId } from '../../../protocol/core/ids.ts';
 import { charterOf } from '../cluster/operator.ts';
 import type { SeededDraws } from '../world/random.ts';
+import { drawSizes, type Sizes } from '../world/sizes.ts';
 import { drawEditions, type Edition } from './editions.ts';
 
 /** A site without any rules. */
@@ -25,6 +26,7 @@ export const OCEAN_MS = { pops: 60, origin: 110 };
 /** What the operator has configured, and how far away the origin is. */
 export interface Settings {
   readonly pops: number;
+  readonly sizes: Sizes;
   readonly epochMs: number;
   readonly shield: Site['shield'];
   readonly verify: NonNullable<Site['verify']>;
@@ -71,6 +73,7 @@ export function drawSettings(draws: SeededDraws): Settings {
       to: draws.between(20_000, 30_000),
       status: draws.pick([undefined, undefined, 500, 503]),
     },
+    sizes: drawSizes(draws),
   };
 }
 

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { SHIPPED } from '../../../support/shipped.ts';
 import { judge } from './oracle/judge.ts';
 import type { Page, Person, Step } from './plot.ts';
 import { simulate } from './simulation.ts';
@@ -63,6 +64,7 @@ it('brings back no refused page and no expired link in an outage', async () => {
     site: { shield: 'off' },
     refusedPop: undefined,
     hasOcean: false,
+    sizes: SHIPPED,
     pages,
     steps,
   });

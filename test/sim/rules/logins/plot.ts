@@ -1,3 +1,4 @@
+import type { Sizes } from '../../world/sizes.ts';
 import type { Headers } from '../history.ts';
 
 // A plot is a site with logins and all that happens to it, as plain data. It says nothing about the right responses. The
@@ -133,6 +134,7 @@ export interface Plot {
   /** The PoP that the allow list of the origin lacks. */
   readonly refusedPop: number | undefined;
   readonly hasOcean: boolean;
+  readonly sizes: Sizes;
   readonly pages: readonly Page[];
   /** In the order of time. */
   readonly steps: readonly Step[];

@@ -10,6 +10,8 @@ const UNITS_MS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000 };
 /** Longest lifetime of a page in place of a script, ms. */
 const FALLBACK_MS = 60_000;
 
+const msOf = (text: string): number => Number.parseInt(text, 10) * UNITS_MS[text.at(-1)!]!;
+
 const regexOf = (pattern: string): RegExp =>
   new RegExp(`^${pattern.replaceAll('.', '\\.').replaceAll('*', '(.*?)')}$`);
 
@@ -61,6 +63,20 @@ export class EffectiveRules {
 
   get status(): number | undefined {
     return this.#first('respond');
+  }
+
+  /** The target and the body of the fixed response, if its rule has them. */
+  get fixed(): { readonly location: string | undefined; readonly body: string | undefined } {
+    const { location, body } = this.#rules.find((rule) => 'respond' in rule) ?? {};
+    const query = this.#request.target.slice(pathOf(this.#request.target).length);
+    return { location: location ? location + query : undefined, body: body as string | undefined };
+  }
+
+  /** Returns the values that X-Forwarded-For may have. A request that may use the cache can still be passed on. */
+  forwardedFor(address: string): (string | undefined)[] {
+    const setting = this.#first('clientAddress') ?? true;
+    if (setting === 'passed') return this.isBypassed ? [address] : [address, undefined];
+    return [setting ? address : undefined];
   }
 
   get key(): { readonly cookies?: string[]; readonly query?: string[]; readonly headers?: string[] } {
@@ -133,6 +149,15 @@ export class EffectiveRules {
     return pathOf(forwarded.target) + (parameters.length > 0 ? `?${parameters.join('&')}` : '');
   }
 
+  /** Returns how long after its fetch a response with this lifetime may be served, fresh or also stale, ms. */
+  servedMs(lifetimeMs: number, mayBeStale: boolean): number {
+    const [stale, max] = [this.#first<string>('staleWhileRevalidate'), this.#first<string>('maxLifetime')];
+    return Math.min(
+      lifetimeMs + (mayBeStale && stale ? msOf(stale) : 0),
+      max ? msOf(max) : Number.POSITIVE_INFINITY,
+    );
+  }
+
   /** Returns how long a response may be given to other requests, ms, or undefined if it must not be stored. */
   lifetimeMs(response: Response): number | undefined {
     const has = (name: string) => directiveOf(response, name) !== undefined;
@@ -145,7 +170,7 @@ export class EffectiveRules {
     if (!this.#ignores('lifetime') && (has('no-cache') || has('max-age')))
       return 1_000 * (directiveOf(response, 'max-age') ?? 0) || (text === '0s' ? 0 : undefined);
     if (text === undefined) return undefined;
-    const ms = Number.parseInt(text, 10) * UNITS_MS[text.at(-1)!]!;
+    const ms = msOf(text);
     const isFallback =
       response.headers['content-type'] === 'text/html' && pathOf(this.#request.target).endsWith('.js');
     return isFallback ? Math.min(ms, FALLBACK_MS) : ms;

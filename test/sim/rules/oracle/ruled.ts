@@ -64,10 +64,16 @@ export const ownUnderRules = forEachExchange((exchange, effectiveRules, evidence
   );
   if (header) return 'a client did not get the headers of the rules';
   const source = evidence.sourceOf(exchange);
-  if (effectiveRules.status !== undefined)
-    return received.status === effectiveRules.status && !source
+  if (effectiveRules.status !== undefined) {
+    const { location, body } = effectiveRules.fixed;
+    const hasBody = body === undefined || request.method === 'HEAD' || String(received.body) === body;
+    return received.status === effectiveRules.status &&
+      !source &&
+      hasBody &&
+      received.headers.get('location') === location
       ? undefined
       : 'a client did not get the fixed response';
+  }
   if (!source?.response) return `a client got ${received.status} from Presage, although the origin works`;
   const sent = received.status === 206 ? narrowed(source.response, request) : source.response;
   if (
@@ -115,8 +121,9 @@ function whyNotShared(
   if (lifetimeMs === undefined) return 'a client got an unstorable response to another request';
   // A run is too short to wait for the end of most lifetimes.
   const ttl = Number(/; ttl=(\d+)/.exec(received?.headers.get('cache-status') ?? '')?.[1]);
-  if (1_000 * ttl > lifetimeMs) return 'a response is kept for longer than the rules allow';
-  return startedAt > source.answeredAt + lifetimeMs + TRAVEL_MS
+  if (1_000 * ttl > effectiveRules.servedMs(lifetimeMs, false))
+    return 'a response is kept for longer than the rules allow';
+  return startedAt > source.answeredAt + effectiveRules.servedMs(lifetimeMs, true) + TRAVEL_MS
     ? 'a client got a response that had expired'
     : undefined;
 }
@@ -132,7 +139,8 @@ export const unchangedUnderRules = forEachExchange((exchange, effectiveRules, ev
   if (!first) return undefined;
   if (effectiveRules.status !== undefined) return 'a request with a fixed response reached the origin';
   const address = first.request.headers['x-forwarded-for'];
-  if (address !== exchange.address) return 'the origin got the wrong address';
+  if (!effectiveRules.forwardedFor(exchange.address).includes(address))
+    return 'the origin got the wrong address';
   // The slices of a common file are requested without the headers that Presage does not know.
   const isSlice = 'if-range' in first.request.headers;
   const removed = isSlice ? undefined : changedPart(first.request, effectiveRules.unreduced);
