@@ -49,18 +49,10 @@ export function connectionLimits(
   };
 }
 
-/** Opens the way to the origins. `openFiles` is the limit of the process, if it has one. */
-export function openOrigins(
-  config: Config,
-  world: World,
-  tracer: Tracer,
-  io: Io,
-  openFiles: number | undefined,
-): Origins {
+/** Converts the configuration to options for `createOrigin`. */
+export function originOptions(config: Config, openFiles?: number): Partial<OriginOptions> {
   const { http } = config;
-  const health = new OriginHealth(world);
-  const secrets = new Secrets(secretsDirectory(config));
-  const options = {
+  return {
     responseTimeoutMs: http.originTimeout,
     passTimeoutMs: http.passTimeout,
     connectTimeoutMs: http.originConnectTimeout,
@@ -71,6 +63,19 @@ export function openOrigins(
     passConnections: http.passConnections,
     proxy: proxyOptionsOf(config),
   };
+}
+
+/** Opens the way to the origins. `openFiles` is the limit of the process, if it has one. */
+export function openOrigins(
+  config: Config,
+  world: World,
+  tracer: Tracer,
+  io: Io,
+  openFiles: number | undefined,
+): Origins {
+  const health = new OriginHealth(world);
+  const secrets = new Secrets(secretsDirectory(config));
+  const options = originOptions(config, openFiles);
   const skipped = (origin: string): Problem[] => {
     const { isSkipped, failure } = health.of(origin);
     return isSkipped && failure && Math.abs(world.clock.now() - failure.at) < REPORTED_MS

@@ -1,15 +1,17 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { readSite } from '../../node/cluster/site-toml.ts';
+import { originOptions } from '../../node/daemon/origins.ts';
 import type { PeerFill } from '../../node/http/cache/cluster.ts';
-import type { EdgeDependencies, EdgeOptions } from '../../node/http/cache/context.ts';
+import { type EdgeDependencies, type EdgeOptions, edgeOptions } from '../../node/http/cache/context.ts';
 import type { ServedRequest } from '../../node/http/cache/observation.ts';
 import { Edge } from '../../node/http/edge.ts';
 import { createOrigin, type OriginDeps } from '../../node/http/origins/client.ts';
 import type { OriginOptions } from '../../node/http/origins/options.ts';
 import { realMachine } from '../../node/platform/machine.ts';
 import type { Site } from '../../protocol/cluster/charter/charter.ts';
-import type { RegionId, SiteId } from '../../protocol/core/ids.ts';
+import type { RegionId } from '../../protocol/core/ids.ts';
 import type { Blobs } from '../../protocol/core/ports/blobs.ts';
 import type { Clock, DemandClock } from '../../protocol/core/ports/clock.ts';
 import { seededRandom } from '../../protocol/core/ports/random.ts';
@@ -17,6 +19,7 @@ import { FetchTimes } from '../../protocol/placement/fetch-times.ts';
 import { openListedBlobs } from './blob-store.ts';
 import { listenOn } from './listen.ts';
 import { MemoryIndex } from './memory-index.ts';
+import { SHIPPED } from './shipped.ts';
 import { CountingMetrics, silentLog } from './step-clock.ts';
 import { virtualMarkers } from './virtual-markers.ts';
 
@@ -75,16 +78,16 @@ export interface EdgeSetting {
   }) => Omit<PeerFill, 'timeoutMs'>;
 }
 
-/** Starts a real edge on a loopback port, with a real blob store in a temporary directory. */
+/** Starts a real edge on a loopback port, with a real blob store in a temporary directory. It has the shipped defaults. */
 export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
   const directory = await mkdtemp(join(tmpdir(), 'presage-edge-'));
-  const maxObjectBytes = setting.options?.maxObjectBytes ?? 64 * 1024 * 1024;
+  const maxObjectBytes = setting.options?.maxObjectBytes ?? SHIPPED.storage.maxObject;
   const metrics = new CountingMetrics();
   const blobs = await openListedBlobs(
     {
       directory,
-      budgetBytes: setting.blobs?.budgetBytes ?? 1024 ** 3,
-      memoryBytes: setting.blobs?.memoryBytes ?? 64 * 1024 * 1024,
+      budgetBytes: setting.blobs?.budgetBytes ?? SHIPPED.storage.budget,
+      memoryBytes: setting.blobs?.memoryBytes ?? SHIPPED.storage.memory,
       maxObjectBytes,
     },
     { log: silentLog, metrics, random: seededRandom(1) },
@@ -92,29 +95,30 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
   const index = new MemoryIndex();
   const demand = new PushedDemand();
   const observations: ServedRequest[] = [];
+  const { accessKeys, ...written } = readSite({ id: 'test', hosts: ['*'], origin: 'http://origin.test' });
   const site: Site = {
-    id: 'test' as SiteId,
-    hosts: ['*'],
+    ...written,
     origin: setting.origin,
     secret: new Uint8Array(32).fill(7),
-    normalise: { dropParameters: [], sortParameters: false, ignoreQuery: false },
-    allow: ['*'],
-    private: false,
-    shield: 'off',
-    prefetch: true,
-    cutOff: 'serve-stale',
     ...setting.site,
   };
-  const origin = createOrigin(setting.originOptions ?? {}, {
-    clock: realClock,
-    log: silentLog,
-    metrics,
-    ...setting.originDeps,
-  });
+  const origin = createOrigin(
+    { ...originOptions(SHIPPED), ...setting.originOptions },
+    {
+      clock: realClock,
+      log: silentLog,
+      metrics,
+      ...setting.originDeps,
+    },
+  );
   const machine = realMachine(undefined, { clock: realClock, metrics });
   const edge = new Edge(
-    // Downloads are sliced from 8 MiB on, so that tests of slices need no larger files.
-    { name: 'pop-1', maxObjectBytes, downloadBytesMax: 0, staleIfErrorSeconds: 3600, ...setting.options },
+    {
+      ...edgeOptions(SHIPPED, 'pop-1'),
+      // Downloads are sliced from 8 MiB on, so that tests of slices need no larger files.
+      downloadBytesMax: 0,
+      ...setting.options,
+    },
     {
       ...machine,
       random: seededRandom(1),

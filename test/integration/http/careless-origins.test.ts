@@ -16,7 +16,7 @@ const stored = (count: number) =>
   expect.poll(() => held('/a'), { interval: 2, timeout: 20_000 }).toHaveLength(count);
 
 async function store(handler: Handler, headers: Headers = {}): Promise<void> {
-  await begin(handler);
+  await begin(handler, { options: { staleIfErrorSeconds: 3600 } });
   await get('/a', headers);
   await stored(1);
 }
@@ -104,7 +104,7 @@ describe('An expired link', () => {
   it.each(['token=a', 'md5=a&expires=1', 'hdntl=a', 'verify=1-a', 'st=a&e=1'])(
     'with %s fails with its origin',
     async (query) => {
-      await begin(sends(200, { 'cache-control': 'max-age=10' }));
+      await begin(sends(200, { 'cache-control': 'max-age=10' }), { options: { staleIfErrorSeconds: 3600 } });
       await get(`/a?${query}`);
       await expect.poll(() => held(`/a?${query}`), { interval: 2 }).toHaveLength(1);
       origin.handler = sends(503, {}, 'down');

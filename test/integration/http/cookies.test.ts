@@ -21,7 +21,13 @@ async function begin(handler: Handler, toml = '', setting: Partial<EdgeSetting> 
     aheadMs += ms;
   };
   const site = siteOf(`spotChecks = false\n${toml}`, origin.url);
-  const under = await startEdge({ origin: origin.url, site, deps: { clock }, ...setting });
+  const under = await startEdge({
+    origin: origin.url,
+    site,
+    options: { staleIfErrorSeconds: 3600 },
+    deps: { clock },
+    ...setting,
+  });
   onTestFinished(() => under.close().then(origin.close));
   const get = async (headers: Record<string, string> = {}, path = '/page') => {
     const response = await fetch(under.url + path, { headers, redirect: 'manual' });

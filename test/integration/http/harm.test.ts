@@ -17,6 +17,8 @@ async function begin(handler: Handler, setting: Partial<EdgeSetting> = {}) {
     origin: origin.url,
     deps: { prefetch: (parts) => void ordered.push(...parts) },
     ...setting,
+    site: { prefetch: true, ...setting.site },
+    options: { staleIfErrorSeconds: 3600, ...setting.options },
   });
 }
 afterEach(async () => {

@@ -171,7 +171,7 @@ describe.runIf(hasLoopbackNetwork())('Abandoned requests', () => {
   });
 
   it('ends a fill that has not reached the origin', async () => {
-    await begin({ originOptions: { connections: 1 } });
+    await begin({ originOptions: { connections: 1, passConnections: 0 } });
     await leave(await occupy(3));
     for (const response of open) response.end();
     await get('/a');
@@ -198,13 +198,13 @@ describe.runIf(hasLoopbackNetwork())('Abandoned requests', () => {
 
 describe.runIf(hasLoopbackNetwork())('Origin queue', () => {
   it('serves another network while one has filled its share', async () => {
-    await begin({ originOptions: { connections: 4 } });
+    await begin({ originOptions: { connections: 4, passConnections: 0 } });
     await occupy(4);
     expect((await get('/a')).status).toBe(200);
   });
 
   it('sends a queued request as soon as another network waits for it', async () => {
-    await begin({ originOptions: { connections: 2 } });
+    await begin({ originOptions: { connections: 2, passConnections: 0 } });
     await occupy(1);
     attack(head('/a'));
     await eventually(() => rejected('origin.connections')).toBe(1);
@@ -212,7 +212,7 @@ describe.runIf(hasLoopbackNetwork())('Origin queue', () => {
   });
 
   it('lets a request wait for a connection as long as for the response', async () => {
-    await begin({ originOptions: { connections: 1, responseTimeoutMs: 1 } });
+    await begin({ originOptions: { connections: 1, passConnections: 0, responseTimeoutMs: 1 } });
     await occupy(1);
     const waiting = get('/a');
     await eventually(() => rejected('origin.connections')).toBe(1);
@@ -227,7 +227,7 @@ describe.runIf(hasLoopbackNetwork())('Origin queue', () => {
   });
 
   it('keeps the fills of all origins within their open files', async () => {
-    await begin({ originOptions: { files: 4 } });
+    await begin({ originOptions: { files: 4, passConnections: 0 } });
     await occupy(3);
     expect(open.size).toBe(2);
     for (const response of open) response.end();
@@ -235,7 +235,7 @@ describe.runIf(hasLoopbackNetwork())('Origin queue', () => {
   });
 
   it('rejects a request at its deadline', async () => {
-    await begin({ originOptions: { connections: 1, passTimeoutMs: 1_000 } });
+    await begin({ originOptions: { connections: 1, passConnections: 0, passTimeoutMs: 1_000 } });
     attack(head('/large'));
     await eventually(() => open.size).toBe(1);
     expect([(await get('/a')).status, rejected('origin.wait')]).toEqual([503, 1]);

@@ -18,6 +18,7 @@ it('serves the new version of a live playlist once its new segment is stored', a
   const ordered: Part[] = [];
   const { edge, url, site, demand, close } = await startEdge({
     origin: `http://127.0.0.1:${(origin.address() as AddressInfo).port}`,
+    site: { prefetch: true },
     deps: { clock, prefetch: (parts) => void ordered.push(...parts) },
   });
   onTestFinished(() => close().then(() => void origin.close()));

@@ -16,6 +16,7 @@ async function store(keys: object, path: string, headers = {}): Promise<void> {
   } = readSite({ id: 'www', hosts: ['*'], origin: 'http://o', ...keys });
   reply = { status: 200, body: 'old', headers };
   await begin((_, response) => void response.writeHead(reply.status, reply.headers).end(reply.body), {
+    options: { staleIfErrorSeconds: 3600 },
     site,
   });
   await get(path);

@@ -29,7 +29,7 @@ const setLimit = (staleIfError: string) => {
   site = { ...site, rules: [{ name: 'site', staleIfError }] };
 };
 async function start(handler: Handler, setting: Partial<EdgeSetting> = {}): Promise<void> {
-  await begin(handler, { ...setting, deps: { site: () => site } });
+  await begin(handler, { options: { staleIfErrorSeconds: 3600 }, ...setting, deps: { site: () => site } });
   site = under.site;
 }
 async function store(path: string, headers: Record<string, string> = {}): Promise<void> {

@@ -35,7 +35,7 @@ it('HTTP threads report the headers of the clients that they serve', async () =>
   await begin(
     (_, response) =>
       void response.writeHead(200, { ...FRESH, 'content-type': 'text/html' }).end('<img src="/a.png">'),
-    { threads: 2, deps: { prefetch: (ordered) => void parts.push(...ordered) } },
+    { threads: 2, site: { prefetch: true }, deps: { prefetch: (ordered) => void parts.push(...ordered) } },
   );
   await get('/', { 'accept-language': 'fr' });
   // The first scan loads the parser, so a later one could overtake it.

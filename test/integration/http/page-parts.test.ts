@@ -44,7 +44,7 @@ async function start(setting: Partial<EdgeSetting> = {}, control = 'max-age=60')
     origin: origin.url,
     deps: { prefetch: (parts) => void ordered.push(...parts) },
     ...setting,
-    site: { rules: RULES, ...setting.site },
+    site: { rules: RULES, prefetch: true, ...setting.site },
   });
   const { port } = await listenOn(under.edge, ONE);
   const session = connect(`https://127.0.0.1:${port}`, { rejectUnauthorized: false });

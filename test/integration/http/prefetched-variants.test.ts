@@ -28,7 +28,11 @@ async function begin(markup: (page: string) => string, vary: string) {
     response.writeHead(200, { 'cache-control': 'max-age=60', ...fields });
     response.end(page ? markup(page) : 'image');
   });
-  under = await startEdge({ origin: origin.url, deps: { prefetch: (parts) => void ordered.push(...parts) } });
+  under = await startEdge({
+    origin: origin.url,
+    site: { prefetch: true },
+    deps: { prefetch: (parts) => void ordered.push(...parts) },
+  });
 }
 afterEach(async () => {
   await under.close();

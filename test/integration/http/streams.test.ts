@@ -66,7 +66,10 @@ describe('Server-sent events', () => {
   );
 
   it('may use all connections of clients, and leave those to the origin to other requests', async () => {
-    const { subscribe } = await start({ options: { maxConnections: 3 }, originOptions: { connections: 1 } });
+    const { subscribe } = await start({
+      options: { maxConnections: 3 },
+      originOptions: { connections: 1, passConnections: 0 },
+    });
     const all = [await subscribe(), await subscribe(), await subscribe()];
     expect(all.map(({ events }) => events.statusCode)).toEqual([200, 200, 200]);
   });

@@ -6,7 +6,7 @@ import { type Fields, ROADS } from './roads.ts';
 describe.each(ROADS)('Through $name', (road) => {
   let edge: Conversation;
   beforeAll(async () => {
-    edge = await Conversation.start(road);
+    edge = await Conversation.start(road, { staleIfErrorSeconds: 3600 });
   });
   afterAll(() => edge.close());
 
