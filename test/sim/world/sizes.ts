@@ -5,7 +5,7 @@ import type { SeededDraws } from './random.ts';
 /** The sizes of a PoP, from which many of its thresholds follow. */
 export type Sizes = Pick<Config, 'storage' | 'memory'>;
 
-const SMALL: Sizes = {
+export const SMALL: Sizes = {
   storage: { ...SHIPPED.storage, budget: 256 << 20, memory: 32 << 20, objects: 10_000 },
   memory: { ...SHIPPED.memory, history: 8 << 20 },
 };

@@ -1,5 +1,5 @@
 import { SeededDraws } from '../../world/random.ts';
-import { drawSizes } from '../../world/sizes.ts';
+import { SMALL } from '../../world/sizes.ts';
 import type { Headers } from '../history.ts';
 import { MIB } from '../responses.ts';
 import { RANGE_MIN } from './client.ts';
@@ -114,7 +114,7 @@ export function drawPlot(seed: number, size?: number): Plot {
     },
     refusedPop: pops > 1 && draws.chance(0.15) ? draws.between(0, pops) : undefined,
     hasOcean: draws.chance(0.4),
-    sizes: drawSizes(draws),
+    sizes: SMALL,
     pages,
     steps: steps.sort((a, b) => a.at - b.at),
   };
