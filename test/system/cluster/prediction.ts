@@ -116,6 +116,8 @@ export async function measureAndPredict() {
   const cleanups: (() => void)[] = [];
   const agent = new Agent({ keepAlive: true });
   const origin = await startOrigin();
+  // Nothing expires in the replay. With the usual hour, responses would on a machine that needs over two minutes.
+  origin.maxAge = 365 * 86_400;
   origin.sizeOf = (path) => sizes[Number(path.slice(1))] ?? 0;
   const cluster = await startCluster(
     scratch((cleanup) => cleanups.push(cleanup)),
