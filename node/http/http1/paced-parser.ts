@@ -1,5 +1,6 @@
 import type { Server } from 'node:http';
 import type { Socket } from 'node:net';
+import { canShareBuffer, readIntoSharedBuffer } from '../messages/shared-buffer.ts';
 
 // Node's server stops reading a connection whose pipelined requests pile up, but first parses all that it has read. One read
 // can hold 2,000 requests, whose objects take a hundred times the memory of their bytes. So its parser gets each read in
@@ -43,12 +44,24 @@ export function connectPaced(server: Server, socket: ParsedSocket): (bytes: Buff
       if (!socket.writable) return;
     }
     const isUpgraded = socket.parser !== parser;
-    if (isUpgraded) socket.off('data', received);
+    if (isUpgraded) {
+      socket.off('data', received);
+      stopSharing?.();
+    }
     if (rest.length === 0) return;
     if (isUpgraded) socket.unshift(Buffer.concat([socket.read() ?? Buffer.alloc(0), rest]));
-    else socket.pause().unshift(rest);
+    else socket.pause().unshift(Buffer.from(rest));
   };
   // A further listener also stops the parser from reading the socket directly.
   socket.on('data', received).off('data', parse);
+  // The parser copies what it keeps, so only bytes that must wait go through the stream. A second copy would slow uploads.
+  const arrived = (inbox: Buffer, length: number): void => {
+    const bytes = inbox.subarray(0, length);
+    if (socket.readableLength === 0) received(bytes);
+    else socket.push(Buffer.from(bytes));
+    // The stream may have started to read again, to fill its buffer.
+    if (socket.isPaused()) socket.pause();
+  };
+  const stopSharing = canShareBuffer(socket) ? readIntoSharedBuffer(socket, arrived) : undefined;
   return received;
 }

@@ -52,6 +52,7 @@ export function acceptUpgrade(
     response.emit('close');
     takeBack();
   });
-  socket.unshift(early);
+  // The next read of any connection overwrites these bytes.
+  socket.unshift(Buffer.from(early));
   handle(message, response);
 }

@@ -14,6 +14,10 @@ interface SocketInternals extends Socket {
   readonly _handle?: { useUserBuffer?(buffer: Buffer): void } | null;
 }
 
+/** Whether the reads of `readIntoSharedBuffer` bypass the stream of a socket. */
+export const canShareBuffer = (socket: SocketInternals): boolean =>
+  Boolean(BUFFER && CALLBACK && socket._handle?.useUserBuffer);
+
 /**
  * Reads a plain or TLS connection into the shared buffer, if Node supports it. Allocating a buffer for each read would
  * cost a fifth of a hit. The bytes are valid only until `received` returns. Returns a function that stops the callbacks,
