@@ -1,5 +1,7 @@
 import { expect, it } from 'vitest';
 import { SETTING_NAMES, type SettingName } from '../../protocol/cluster/charter/rule-settings.ts';
+import { drawPlot as drawCrowds } from './crowds/draw/draw.ts';
+import { siteTableOf } from './crowds/plot.ts';
 import { drawPlot } from './rules/logins/draw.ts';
 import { drawSettings } from './rules/settings.ts';
 import { SeededDraws } from './world/random.ts';
@@ -10,28 +12,21 @@ const SEEDS = 200;
 const WORLDS: readonly ((seed: number) => readonly object[])[] = [
   (seed) => drawSettings(new SeededDraws(seed)).editions.flat(),
   (seed) => drawPlot(seed).pages.map(({ rule }) => rule),
+  (seed) => {
+    const site = siteTableOf(drawCrowds(seed).setup);
+    return [site, ...(site.rules as object[])];
+  },
 ];
-
-const NO_CROWDS = 'It needs clients that overlap, or several origins.';
 
 /** Why no world draws a setting. */
 const UNDRAWN: { readonly [K in SettingName]?: string } = {
-  speed: NO_CROWDS,
-  concurrency: NO_CROWDS,
-  volume: NO_CROWDS,
-  rate: NO_CROWDS,
-  origin: NO_CROWDS,
-  nextAfter404: NO_CROWDS,
-  originTimeout: NO_CROWDS,
-  follow: NO_CROWDS,
-  fileHosts: NO_CROWDS,
   originHost: 'The histories identify a site by the Host that its origin receives.',
   originTls: 'Virtual sockets encrypt nothing, and check no certificate.',
   originAuth: 'Secrets are files on the real disk, and no simulated origin checks a signature or a token.',
   publicUrl: 'It changes only the config.json of cargo, which no simulated origin has.',
   overflow:
     'It acts only while the link of a PoP is full, and simulated clients follow no redirect to another PoP.',
-  keepRemoved: 'No drawn origin loses a file.',
+  keepRemoved: 'No oracle knows that a removed file may be served.',
   cors: 'No drawn client sends Origin or a preflight.',
   errorPages: 'The oracles compare each error with the one that the origin has sent.',
 };

@@ -1,6 +1,7 @@
 import { parseArgs } from 'node:util';
 import { readFaults, runClusters } from './cluster/run.ts';
 import { runConsensus } from './consensus/run.ts';
+import { runCrowds } from './crowds/run.ts';
 import { runOperations } from './operations/run.ts';
 import { runLogins } from './rules/logins/run.ts';
 import { runRules } from './rules/run.ts';
@@ -18,10 +19,11 @@ Simulates one cluster per seed on virtual time. Prints each failed seed with a c
   --world NAME   Scope: cluster for whole PoPs (default), agreement for that protocol under attack,
                  steering for DNS under overload and partial failures,
                  rules for the harm that a cluster could do to a site, logins for the same with a drawn origin,
+                 crowds for clients that overlap on files while origins break and machines run short,
                  or operations for machines that come and go
   --kinds LIST   Comma-separated kinds of resources in the world rules (default: drawn from the seed)
-  --only REGEX   Count only the matching violations in the world logins
-  --stories N    Number of violations whose shortest history the world logins prints (default: 3)
+  --only REGEX   Count only the matching violations in the worlds logins and crowds
+  --stories N    Number of violations whose shortest history those worlds print (default: 3)
   --workers N    Number of processes (default: one per core)
   --verbose      Print a line of JSON per seed, and the logs of failed seeds
 `;
@@ -67,9 +69,10 @@ const options = {
 if (values.world === 'agreement') process.exitCode = runConsensus(options) > 0 ? 1 : 0;
 else if (values.world === 'operations') process.exitCode = (await runOperations(options)) > 0 ? 1 : 0;
 else if (values.world === 'steering') process.exitCode = (await runSteering(options)) > 0 ? 1 : 0;
-else if (values.world === 'logins') {
+else if (values.world === 'logins' || values.world === 'crowds') {
   const stories = values.stories === '0' ? 0 : number('stories', values.stories);
-  process.exitCode = (await runLogins({ ...options, only: new RegExp(values.only), stories })) > 0 ? 1 : 0;
+  const run = values.world === 'logins' ? runLogins : runCrowds;
+  process.exitCode = (await run({ ...options, only: new RegExp(values.only), stories })) > 0 ? 1 : 0;
 } else if (values.world === 'rules') {
   const failed = await runRules({ ...options, kinds: values.kinds?.split(',') }).catch((error: Error) =>
     fail(error.message),
@@ -89,4 +92,4 @@ else if (values.world === 'logins') {
     workers: optional('workers'),
   });
   process.exitCode = failed > 0 ? 1 : 0;
-} else fail('--world must be cluster, agreement, rules, logins, operations or steering');
+} else fail('--world must be cluster, agreement, rules, logins, crowds, operations or steering');

@@ -86,7 +86,7 @@ export function buildCluster(
   );
 }
 
-function wiretap(overhear: ClusterOptions['overhear']): Tampering {
+export function wiretap(overhear: ClusterOptions['overhear']): Tampering {
   const read = (isReply: boolean) => (protocol: string, bytes: Uint8Array, to: number) => {
     overhear({ protocol, bytes, to, isReply });
     return bytes;

@@ -11,12 +11,15 @@ import {
   blobHashOf,
   CHUNK_BYTES,
   chunkHashOf,
+  type Follower,
   type Manifest,
   PIECE_BYTES,
+  type StoreOptions,
 } from '../../../protocol/core/ports/blobs.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Random } from '../../../protocol/core/ports/random.ts';
 import type { DiskConditions } from './database.ts';
+import { VirtualSpool } from './spool.ts';
 
 /** Cached hashes of immutable arrays, because every read verifies its chunks. */
 const HASHES = new WeakMap<Uint8Array, BlobHash>();
@@ -115,6 +118,8 @@ export class VirtualBlobs {
 
 export class OpenBlobs implements Blobs {
   readonly table = new BlobTable(0);
+  /** Number of blobs that are being written, or that a reader still holds since then. */
+  openFiles = 0;
   readonly #world: BlobWorld;
   readonly #contents: Map<BlobHash, Content>;
   readonly #partials: Map<BlobHash, Partial>;
@@ -206,22 +211,16 @@ export class OpenBlobs implements Blobs {
     return (await this.#store(own)).hash;
   }
 
-  create(): BlobWriter {
-    const pieces: Uint8Array[] = [];
-    let length = 0;
-    return {
-      isFollowed: false,
-      write: async (bytes) => {
-        length += bytes.length;
-        if (length > this.#world.maxObjectBytes) throw new PresageError('CONTENT_TOO_LARGE');
-        pieces.push(new Uint8Array(bytes));
+  create({ size, encrypted }: StoreOptions, follower?: Follower): BlobWriter {
+    const disk = {
+      maxObjectBytes: this.#world.maxObjectBytes,
+      opened: (change: number) => {
+        this.openFiles += change;
       },
-      finish: async () => {
-        const bytes = new Uint8Array(Buffer.concat(pieces));
-        return this.#store(bytes);
-      },
-      abort: async () => undefined,
+      write: () => this.#write(),
+      store: (bytes: Uint8Array) => this.#store(bytes),
     };
+    return new VirtualSpool(disk, size, encrypted ? undefined : follower);
   }
 
   async resume(manifest: Manifest): Promise<BlobAssembler> {
@@ -339,14 +338,19 @@ export class OpenBlobs implements Blobs {
 
   /** Reserves space for `bytes`, evicting if necessary, and waits for the duration of a write. */
   async #disk(bytes: number): Promise<void> {
-    const { space, refuses, clock, random, conditions } = this.#world;
+    const { space, refuses } = this.#world;
     if (refuses?.()) throw new PresageError('STORE_FULL');
     await space.reserve(bytes);
+    await this.#write();
+    space.release(bytes);
+  }
+
+  #write(): Promise<void> {
+    const { clock, random, conditions } = this.#world;
     const { minMs, maxMs } = conditions();
-    await new Promise<void>((resolve) => {
+    return new Promise((resolve) => {
       clock.after(minMs + random.float() * (maxMs - minMs), () => this.#lives() && resolve());
     });
-    space.release(bytes);
   }
 }
 

@@ -24,6 +24,14 @@ export interface ClientRequest {
   readonly leaves?: Promise<void> | undefined;
   /** Makes the client stop reading after `afterBytes`, until the promise of `wait` resolves. */
   readonly pause?: { readonly afterBytes: number; wait(): Promise<void> } | undefined;
+  /** Takes the response while it arrives. The body of the result is then empty. */
+  readonly reader?: ResponseReader | undefined;
+}
+
+export interface ResponseReader {
+  head(status: number, headers: ReadonlyMap<string, string>): void;
+  /** Returns a promise if the connection is full until then. */
+  piece(bytes: Uint8Array): Promise<void> | undefined;
 }
 
 /** A response as the client received it. `whole` is false if it was truncated. */
@@ -34,10 +42,8 @@ export interface ClientResponse {
   readonly whole: boolean;
 }
 
-/** The part of `ServerResponse` that the edge uses. Only a pause causes backpressure. */
+/** The part of `ServerResponse` that the edge uses. Only a pause or a reader causes backpressure. */
 class Sink extends EventEmitter {
-  /** Keeps the edge from starting a deadline on real time, which would cut paused clients on a slow machine. */
-  readonly isRelayed = true;
   headersSent = false;
   writableFinished = false;
   destroyed = false;
@@ -46,49 +52,61 @@ class Sink extends EventEmitter {
   readonly #parts: Uint8Array[] = [];
   readonly #done: (response: ClientResponse) => void;
   readonly #isHead: boolean;
+  readonly #reader: ResponseReader | undefined;
+  readonly #headers = new Map<string, string>();
   #pause: ClientRequest['pause'];
   #bytes = 0;
   #status = 200;
-  #fields: readonly string[] = [];
 
-  constructor({ method, pause, leaves }: ClientRequest, done: (response: ClientResponse) => void) {
+  constructor({ method, pause, leaves, reader }: ClientRequest, done: (response: ClientResponse) => void) {
     super();
     this.#isHead = method === 'HEAD';
     this.#pause = pause;
+    this.#reader = reader;
     this.#done = done;
     void leaves?.then(() => this.destroy());
   }
 
   /** Throws on invalid headers, as Node does. */
   writeHead(status: number, fields: readonly string[] = []): this {
+    const headers = this.#headers;
     for (let at = 0; at + 1 < fields.length; at += 2) {
-      validateHeaderName(fields[at]!);
-      validateHeaderValue(fields[at]!, fields[at + 1]!);
+      const [name, value] = [fields[at]!.toLowerCase(), fields[at + 1]!];
+      validateHeaderName(name);
+      validateHeaderValue(name, value);
+      headers.set(name, headers.has(name) ? `${headers.get(name)}, ${value}` : value);
     }
     this.headersSent = true;
     this.#status = status;
-    this.#fields = fields;
+    if (!this.destroyed) this.#reader?.head(status, headers);
     return this;
   }
 
   write(bytes: Uint8Array): boolean {
+    if (this.destroyed) return false;
     this.headersSent = true;
-    this.#parts.push(bytes);
     this.#bytes += bytes.length;
-    if (this.#pause && this.#bytes >= this.#pause.afterBytes) {
-      this.writableNeedDrain = true;
-      void this.#pause.wait().then(() => {
-        this.writableNeedDrain = false;
-        this.emit('drain');
-      });
-      this.#pause = undefined;
-    }
+    if (!this.#reader) this.#parts.push(bytes);
+    const room = this.#reader?.piece(bytes) ?? this.#pauseIfDue();
+    if (room) this.writableNeedDrain = true;
+    void room?.then(() => {
+      this.writableNeedDrain = false;
+      this.emit('drain');
+    });
     return !this.writableNeedDrain;
+  }
+
+  #pauseIfDue(): Promise<void> | undefined {
+    const pause = this.#pause;
+    if (!pause || this.#bytes < pause.afterBytes) return undefined;
+    this.#pause = undefined;
+    return pause.wait();
   }
 
   end(body?: Uint8Array | string): void {
     if (this.writableFinished || this.destroyed) return;
-    if (body !== undefined) this.#parts.push(Buffer.from(body));
+    this.#pause = undefined;
+    if (body !== undefined) this.write(typeof body === 'string' ? Buffer.from(body) : body);
     this.headersSent = true;
     this.writableFinished = true;
     this.#finish(true);
@@ -110,15 +128,11 @@ class Sink extends EventEmitter {
   }
 
   #finish(whole: boolean): void {
-    const headers = new Map<string, string>();
-    for (let at = 0; at + 1 < this.#fields.length; at += 2) {
-      const [name, value] = [this.#fields[at]!.toLowerCase(), this.#fields[at + 1]!];
-      headers.set(name, headers.has(name) ? `${headers.get(name)}, ${value}` : value);
-    }
+    const headers = this.#headers;
     const body = Buffer.concat(this.#parts);
     const announced = headers.get('content-length');
     const isBodiless = this.#isHead || this.#status === 304;
-    const fits = announced === undefined || isBodiless || Number(announced) === body.length;
+    const fits = announced === undefined || isBodiless || Number(announced) === this.#bytes;
     this.#done({ status: this.#status, headers, body, whole: whole && fits });
   }
 }

@@ -9,6 +9,13 @@ export class SimulatedMetrics implements Metrics {
   /** The limits that the PoP has declared in its last run. */
   readonly limits = new Map<LimitName, LimitGauge>();
 
+  /** The highest recorded use of each limit that has no gauge. */
+  readonly peaks = new Map<LimitName, number>();
+
+  recordUse(name: LimitName, value: number): void {
+    this.peaks.set(name, Math.max(value, this.peaks.get(name) ?? 0));
+  }
+
   track(name: LimitName, gauge: LimitGauge): void {
     this.limits.set(name, gauge);
   }

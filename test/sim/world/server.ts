@@ -81,6 +81,8 @@ export interface ServerConditions {
   /** Idle time after which a connection is closed. With 0, each carries one request. */
   keepAliveMs: number;
   windowBytes: number;
+  /** Time with a full window after which a connection is reset, as by `send_timeout` of nginx. */
+  sendTimeoutMs: number | undefined;
 }
 
 /** The servers that PoPs can reach. A connection to any other is refused. */
@@ -145,6 +147,7 @@ export class VirtualServer implements Servers {
       connectionsMax: Number.POSITIVE_INFINITY,
       keepAliveMs: 75_000,
       windowBytes: SOCKET_WINDOW_BYTES,
+      sendTimeoutMs: undefined,
       ...conditions,
     };
     const [served, backlog] = [new Set<Connection>(), new Set<Connection>()];
@@ -361,7 +364,11 @@ class Connection implements ServerEnd {
     const most = Math.min(SEGMENT_BYTES, conditions.windowBytes, Math.ceil(bytesPerMs() * SEGMENT_MS));
     const length = Math.min(left, most);
     this.#awaitsWindow = true;
-    while (!this.#end && this.#unreadBytes + length > conditions.windowBytes) await this.#wait(undefined);
+    while (!this.#end && this.#unreadBytes + length > conditions.windowBytes) {
+      const unreadBytes = this.#unreadBytes;
+      await this.#wait(conditions.sendTimeoutMs);
+      if (this.#unreadBytes === unreadBytes) this.end('reset');
+    }
     this.#awaitsWindow = false;
     const ms = length / bytesPerMs();
     if (ms === 0 || this.#end) return length;

@@ -1,0 +1,212 @@
+import type { Target } from '../editions.ts';
+import { type Exchange, type Fetch, revisionsOf } from '../history.ts';
+import { KIB, MIB } from '../plot.ts';
+import { ALWAYS, type Evidence, type Finding, inMib, sum } from './evidence.ts';
+
+// Cost: origins and peers send no more than clients read, plus the allowances below. A healthy origin sends a PoP each
+// cacheable byte about once.
+
+/** The most that a PoP reads ahead of a client, with the rest of the last slice; later also an eighth of what it has read. */
+const AHEAD_BYTES = 8 * MIB;
+/** The most that a parent sends beyond what its child has read. */
+const PARENT_WINDOW_BYTES = 8 * MIB;
+/** What is lost on the way when a PoP closes a response: a socket's window, and a part of a slice. */
+const IN_FLIGHT_BYTES = 2 * MIB;
+/** The slices at both ends of a range, of which the client has wanted only a part. */
+const EDGE_BYTES = 2 * MIB + 32 * KIB;
+/** Heads, manifests and signatures that PoPs exchange for a request and for a MiB. */
+const MESSAGE_BYTES = 8 * KIB;
+
+export function* judgeCost(evidence: Evidence): Generator<Finding> {
+  const targets = [...evidence.exchanges.values()].map(([first]) => first!);
+  for (const target of targets) {
+    const finding =
+      ofReadingAhead(evidence, target) ?? ofTotal(evidence, target) ?? ofRepetition(evidence, target);
+    if (finding) yield finding;
+  }
+  for (const [pop, bytes] of evidence.mayEvict ? [] : evidence.history.pulledBytes.entries()) {
+    const most = sum(targets, (target) => pulledAtMost(evidence, target));
+    if (bytes > most)
+      yield {
+        what: 'a PoP pulls the same bytes twice',
+        detail: `${inMib(bytes)} to PoP ${pop}, above ${inMib(most)}`,
+      };
+  }
+  for (const [pop, bytes] of evidence.history.peerBytes.entries()) {
+    const most = sum(targets, (target) => fromPeersAtMost(evidence, target, pop));
+    if (bytes > most + MIB)
+      yield {
+        what: 'peers send more than is needed',
+        detail: `${inMib(bytes)} to PoP ${pop}, above ${inMib(most)}`,
+      };
+  }
+}
+
+/** Returns the most bytes that a PoP may fetch for one request. */
+function neededFor(evidence: Evidence, exchange: Exchange, windowBytes = 0): number {
+  const { file, read, takenBytes } = exchange;
+  const size = largestSizeOf(evidence, exchange);
+  if (!evidence.isSliced(file) || !evidence.isAnonymous(exchange)) return size + IN_FLIGHT_BYTES;
+  const { start = 0, end = size } = read.range ?? {};
+  const wanted = exchange.condition ? size : end - start;
+  return (
+    Math.min(wanted, takenBytes + AHEAD_BYTES + takenBytes / 8 + IN_FLIGHT_BYTES + windowBytes) + EDGE_BYTES
+  );
+}
+
+const largestSizeOf = (evidence: Evidence, target: Target): number =>
+  Math.max(target.file.size, ...evidence.fetchesOf(target).map(({ edition }) => edition?.size ?? 0));
+
+/** Returns how often a URL has become another for the PoPs, or they may have lost it. */
+function changesOf(evidence: Evidence, { path }: Target): number {
+  const events = evidence.during(ALWAYS, ['purge', 'crash']);
+  return (
+    revisionsOf(evidence.history, path).length -
+    1 +
+    events.filter((one) => (one.path ?? path) === path).length
+  );
+}
+
+/** An audit repeats the request of a client, so it looks like that. */
+function auditedBytes(evidence: Evidence, { file }: Target): number {
+  const audits = [...evidence.history.counts].filter(([name]) => name.startsWith('audits_total'));
+  return sum(audits, ([, count]) => count) * (evidence.isSliced(file) ? MIB : file.size);
+}
+
+const forClients = (evidence: Evidence, target: Target): Fetch[] =>
+  evidence.fetchesOf(target).filter(({ isBackground }) => !isBackground);
+
+/** Checks that each MiB of a long response has left the origin near a client. A short one may only test the version. */
+function ofReadingAhead(evidence: Evidence, target: Target): Finding | undefined {
+  const exchanges = evidence.exchangesOf(target);
+  if (!evidence.isSliced(target.file) || !exchanges.every((one) => evidence.isAnonymous(one)))
+    return undefined;
+  // A version that the origin has failed to continue is stored in one piece, and so is a date within its second.
+  if (revisionsOf(evidence.history, target.path).length > 1) return undefined;
+  for (const { offset, bytes, end, pop } of forClients(evidence, target)) {
+    const isNear = (at: number) => (exchange: Exchange) => {
+      const { start, progress, visit, head, read } = exchange;
+      const first = head?.status === 200 ? 0 : (read.range?.start ?? 0);
+      const taken = progress.findLast(([time]) => time <= end)?.[1] ?? 0;
+      const throughParent = visit.pop === pop ? 0 : PARENT_WINDOW_BYTES + AHEAD_BYTES;
+      const reach = first + taken + AHEAD_BYTES + taken / 8 + IN_FLIGHT_BYTES + throughParent;
+      return start <= end && first - MIB <= at && at <= reach;
+    };
+    for (let at = offset + MIB; at < offset + bytes; at += MIB)
+      if (!exchanges.some(isNear(at)))
+        return {
+          what: 'the origin sends far ahead of all clients',
+          detail: `at ${inMib(at)}`,
+          path: target.path,
+        };
+  }
+  return undefined;
+}
+
+function ofTotal(evidence: Evidence, target: Target): Finding | undefined {
+  const { pops, site } = evidence.setup;
+  const fetches = forClients(evidence, target);
+  const throughParent = pops > 1 && site.shield !== 'off' ? PARENT_WINDOW_BYTES + AHEAD_BYTES : 0;
+  const attempts = 1 + changesOf(evidence, target) + fetches.filter(({ fault }) => fault).length;
+  const needed = sum(evidence.exchangesOf(target), (exchange) =>
+    neededFor(evidence, exchange, throughParent),
+  );
+  const [sent, most] = [
+    sum(fetches, ({ bytes }) => bytes),
+    attempts * needed + auditedBytes(evidence, target),
+  ];
+  if (sent <= most) return undefined;
+  const detail = `${inMib(sent)}, above ${inMib(most)}`;
+  return { what: 'the origin sends more than clients read', detail, path: target.path };
+}
+
+/** Whether a PoP has each byte of a URL in its store once it has received it, and can renew it without its body. */
+function isKept(evidence: Evidence, target: Target): boolean {
+  const { file } = target;
+  const lifetimeMs = evidence.lifetimeMsOf(file);
+  return (
+    lifetimeMs !== undefined &&
+    (file.validator !== 'none' || lifetimeMs > 600_000) &&
+    !(file.isChunked && lifetimeMs < 600_000) &&
+    file.audience === 'public' &&
+    !evidence.mayEvict &&
+    changesOf(evidence, target) === 0 &&
+    !evidence.lacks(ALWAYS, 'memory', 'spare memory') &&
+    evidence.exchangesOf(target).every((exchange) => evidence.isAnonymous(exchange))
+  );
+}
+
+function ofRepetition(evidence: Evidence, target: Target): Finding | undefined {
+  if (!isKept(evidence, target)) return undefined;
+  for (const [pop, fetches] of Map.groupBy(forClients(evidence, target), (fetch) => fetch.pop)) {
+    const [repeated, allowed] = evidence.isSliced(target.file)
+      ? [repeatedBytes(fetches), repeatableBytes(fetches)]
+      : [bytesAfterWhole(fetches), 0];
+    const most = allowed + auditedBytes(evidence, target);
+    const detail = `${inMib(repeated)} again to PoP ${pop}, above ${inMib(most)}`;
+    if (repeated > most) return { what: 'the origin sends the same bytes twice', detail, path: target.path };
+  }
+  return undefined;
+}
+
+function repeatedBytes(fetches: readonly Fetch[]): number {
+  let [repeated, reached] = [0, 0];
+  for (const { offset, bytes } of fetches.toSorted((a, b) => a.offset - b.offset)) {
+    repeated += Math.max(0, Math.min(reached, offset + bytes) - offset);
+    reached = Math.max(reached, offset + bytes);
+  }
+  return repeated;
+}
+
+/** A response that is closed loses what is in flight, and the range of a client is passed on before its slices are fetched. */
+function repeatableBytes(fetches: readonly Fetch[]): number {
+  return (
+    sum(fetches, ({ status, offset, bytes, length, edition }) => {
+      const isSlice =
+        offset % MIB <= 32 * KIB && ((offset + length) % MIB === 0 || offset + length === edition?.size);
+      const ofRange = status === 206 && !(isSlice && length <= MIB && length > 64 * KIB) ? EDGE_BYTES : 0;
+      return Math.min(bytes, ofRange + (bytes < length ? IN_FLIGHT_BYTES : 0));
+    }) + MIB
+  );
+}
+
+/** Returns the bytes of the requests that came well after the origin had sent all of a file. */
+function bytesAfterWhole(fetches: readonly Fetch[]): number {
+  const wholes = fetches.filter(
+    ({ status, bytes, length }) => status === 200 && length > 0 && bytes === length,
+  );
+  // The reader of a response that has failed continues it by itself.
+  if (fetches.some(({ fault }) => fault)) return 0;
+  const storedAt = Math.min(...wholes.map(({ end }) => end)) + 1_000;
+  return sum(fetches, ({ start, bytes }) => (start > storedAt ? bytes : 0));
+}
+
+function fromPeersAtMost(evidence: Evidence, target: Target, pop: number): number {
+  const exchanges = evidence.exchangesOf(target).filter(({ visit }) => visit.pop === pop);
+  const size = largestSizeOf(evidence, target);
+  const attempts =
+    1 + changesOf(evidence, target) + evidence.fetchesOf(target).filter(({ fault }) => fault).length;
+  const needed = sum(exchanges, (exchange) => neededFor(evidence, exchange, PARENT_WINDOW_BYTES));
+  const replicated = evidence.setup.ownRequests === 'off' ? 0 : size;
+  const lost = sum(exchanges, (exchange) => mayBeLost(evidence, exchange));
+  const isOnce = isKept(evidence, target) && (evidence.lifetimeMsOf(target.file) ?? 0) > 600_000;
+  const bytes = attempts * Math.min(needed + replicated, isOnce ? size + lost : Number.POSITIVE_INFINITY);
+  return bytes + MESSAGE_BYTES * (exchanges.length + bytes / MIB);
+}
+
+/** A PoP pulls each edition once, and may ask a second peer for a chunk that is late. */
+function pulledAtMost(evidence: Evidence, target: Target): number {
+  const size = largestSizeOf(evidence, target);
+  const editions =
+    target.file.validator === 'none' ? evidence.fetchesOf(target).length : 1 + changesOf(evidence, target);
+  return editions * (size + Math.min(size, evidence.setup.pops > 2 ? 2 * MIB : 0));
+}
+
+/** Returns the bytes that other PoPs may send for a request without their being stored. */
+function mayBeLost(evidence: Evidence, exchange: Exchange): number {
+  const { file, read, ending, takenBytes } = exchange;
+  const isSliced = evidence.isSliced(file);
+  const ofLeaving = ending === 'whole' ? 0 : isSliced ? PARENT_WINDOW_BYTES + IN_FLIGHT_BYTES : file.size;
+  // A range of a file in one piece may be passed on.
+  return ofLeaving + (read.range ? Math.min(takenBytes + 32 * KIB, isSliced ? EDGE_BYTES : file.size) : 0);
+}

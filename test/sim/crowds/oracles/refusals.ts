@@ -1,0 +1,135 @@
+import { editionFor } from '../editions.ts';
+import { type Exchange, overlap, revisionsOf } from '../history.ts';
+import { KIB, PAGES } from '../plot.ts';
+import { about, type Evidence, type Finding, inSeconds, sum } from './evidence.ts';
+
+// Refusals: a request fails only because its origin does, or for the three reasons of `docs/reference/load.md`. The
+// operator has said so, a resource is exhausted, or the request has waited too long.
+
+/** The shortest wait after which a PoP may give a request up, without and with a flood or `originTimeout`, ms. */
+const PATIENCE_MS = { usual: 29_000, short: 9_000 };
+/** Time for which a failure of the origin may still affect new requests, ms. */
+const AFTERMATH_MS = 2_000;
+
+export function* judgeRefusals(evidence: Evidence): Generator<Finding> {
+  for (const exchange of evidence.history.exchanges) {
+    const { ending, head, start } = exchange;
+    const status = head?.status ?? 200;
+    if (ending === undefined) yield about(exchange, 'a request never ends');
+    else if (ending === 'cut' && !mayBeCut(evidence, exchange)) yield about(exchange, 'a response is cut');
+    else if (head && ![200, 206, 304].includes(status) && !mayRefuse(evidence, exchange, status)) {
+      const error = /error=(\w+)/.exec(head.headers.get('proxy-status') ?? '')?.[1];
+      const what = `a request gets ${status}${error ? ` (${error})` : ''}`;
+      yield about(exchange, what, `after ${inSeconds(head.at - start)}`);
+    }
+  }
+}
+
+function mayRefuse(evidence: Evidence, exchange: Exchange, status: number): boolean {
+  const { setup, history } = evidence;
+  const { file, visit, path, start } = exchange;
+  if (status === 403) return file.audience === 'preview' && visit.person === 'guest';
+  if (status === 404)
+    return revisionsOf(history, path).some(
+      (revision, at, all) =>
+        (all[at + 1]?.at ?? start) + AFTERMATH_MS >= start &&
+        !editionFor(setup, exchange, revision, visit.person),
+    );
+  if (status === 429 && isAboveLimit(evidence, exchange)) return true;
+  if ((status === 429 || status >= 503) && hasWaitedTooLong(evidence, exchange)) return true;
+  return status >= 500 && (hasOriginFailed(evidence, exchange) || isCutOff(evidence, exchange));
+}
+
+function mayBeCut(evidence: Evidence, exchange: Exchange): boolean {
+  const { file, visit, path, start, end } = exchange;
+  const since = start - (evidence.lifetimeMsOf(file) ?? 0) - AFTERMATH_MS;
+  const hasChanged = revisionsOf(evidence.history, path).some(({ at }) => since <= at && at <= end);
+  const isLostWithSource = !evidence.isResumable(file) && evidence.during(exchange, ['crash']).length > 0;
+  return (
+    isSilent(exchange) ||
+    hasChanged ||
+    isLostWithSource ||
+    (file.audience === 'preview' && visit.person === 'guest') ||
+    hasOriginFailed(evidence, exchange) ||
+    isCutOff(evidence, exchange)
+  );
+}
+
+/** Whether a client needs longer for a piece of 256 KiB than `http.idleTimeout` or the origin allow. */
+const isSilent = ({ read, visit }: Exchange): boolean =>
+  (read.pause?.ms ?? 0) + (256 * KIB) / visit.bytesPerMs >= 59_000;
+
+function isAboveLimit({ history, setup: { limits } }: Evidence, exchange: Exchange): boolean {
+  const { concurrency, requestsPerMinute, bytesPerHour } = limits;
+  const { address, visit, start, head } = exchange;
+  const others = history.exchanges.filter(
+    (other) =>
+      other !== exchange &&
+      other.address === address &&
+      other.visit.pop === visit.pop &&
+      other.visit.file !== PAGES &&
+      other.start <= (head?.at ?? start) &&
+      other.head?.status !== 429,
+  );
+  const inProgress = others.filter(({ servedAt, end }) => (servedAt ?? end) > start);
+  return (
+    visit.file !== PAGES &&
+    (inProgress.length >= (concurrency ?? Number.NaN) ||
+      others.filter((other) => other.start > start - 60_000).length >= (requestsPerMinute ?? Number.NaN) ||
+      sum(others, ({ takenBytes }) => takenBytes) >= (bytesPerHour ?? Number.NaN))
+  );
+}
+
+function hasWaitedTooLong(evidence: Evidence, exchange: Exchange): boolean {
+  const { originConnections, site } = evidence.setup;
+  const waitedMs = (exchange.head?.at ?? 0) - exchange.start;
+  const isImpatient = site.originTimeout !== undefined || evidence.lacks(exchange, 'processor', 'files');
+  const isShort = originConnections !== undefined || evidence.lacks(exchange, 'memory', 'files', 'processor');
+  return isShort && waitedMs >= PATIENCE_MS[isImpatient ? 'short' : 'usual'];
+}
+
+function hasOriginFailed(evidence: Evidence, exchange: Exchange): boolean {
+  const hasSpare = evidence.setup.second === 'spare';
+  const isOut = evidence
+    .during(exchange, ['outage'], AFTERMATH_MS)
+    .some(({ action }) => !hasSpare || (action.type === 'outage' && action.how === 'silent'));
+  return (
+    isOut ||
+    evidence.fetchesOf(exchange).some((fetch) => {
+      const { fault } = fetch;
+      if (!fault || !overlap(fetch, exchange, AFTERMATH_MS)) return false;
+      if (fault === 'timeout') return (exchange.read.pause?.ms ?? 0) >= 30_000;
+      return fault === 'crowded' ? competes(evidence, exchange) : fault !== 'outage';
+    })
+  );
+}
+
+/** Whether the origin may count another response of the client than a slice of the same file. */
+function competes(evidence: Evidence, exchange: Exchange): boolean {
+  const { address, path, file } = exchange;
+  const isPlain =
+    evidence.isSliced(file) && evidence.exchangesOf(exchange).every((one) => evidence.isAnonymous(one));
+  return (
+    !isPlain ||
+    evidence.history.exchanges.some(
+      (other) =>
+        other !== exchange && other.address === address && (other.path !== path || overlap(other, exchange)),
+    )
+  );
+}
+
+/** Whether a request needs the way to the origin that its PoP lacks. Only an anonymous GET can go through a parent. */
+function isCutOff(evidence: Evidence, exchange: Exchange): boolean {
+  const { visit, read, file, condition } = exchange;
+  return (
+    visit.pop === evidence.setup.cutOff &&
+    (!evidence.isAnonymous(exchange) ||
+      read.method === 'HEAD' ||
+      // A request that the origin has refused to a parent goes directly.
+      evidence.fetchesOf(exchange).some((fetch) => fetch.status === 403 && overlap(fetch, exchange)) ||
+      // A range or a condition is passed on unless the response to it can be stored.
+      (!evidence.isSliced(file) && (read.range ?? condition) !== undefined) ||
+      evidence.during(exchange, ['crash'], 60_000).length > 0 ||
+      evidence.lacks(exchange, 'memory'))
+  );
+}

@@ -1,0 +1,76 @@
+import { type Exchange, overlap } from '../history.ts';
+import { PAGES } from '../plot.ts';
+import { about, type Evidence, type Finding, inSeconds, sum } from './evidence.ts';
+
+// Waiting: a page takes the time of its way and its bytes, however many large files are being sent. It may take longer
+// only by what the manual promises for a crowd of its own network, a short machine, or few connections to the origin.
+
+/** Time beyond its way that a page may always take, ms. */
+const SLACK_MS = 500;
+/** The least rates at which fetches begin: for one network, and on a machine that is short of files or processor time. */
+const FETCHES_PER_MS = { network: 0.15, short: 0.1 };
+/** The least rate of all downloads together on a busy processor. */
+const BUSY_BYTES_PER_MS = 25_000;
+/** Time in which a PoP notices that a download has paused, and tests that it can continue later, ms. */
+const PAUSE_MS = 5_000;
+
+export function* judgeWaiting(evidence: Evidence): Generator<Finding> {
+  for (const exchange of evidence.history.exchanges) {
+    const { visit, start, end, ending } = exchange;
+    if (visit.file !== PAGES || !ending || ending === 'lost' || end - start <= wayMs(evidence, exchange))
+      continue;
+    const isExcused =
+      evidence.lacks(exchange, 'memory') || evidence.during(exchange, ['outage', 'crash'], 10_000).length > 0;
+    const boundMs = isExcused ? Number.POSITIVE_INFINITY : boundOf(evidence, exchange);
+    if (end - start > boundMs)
+      yield about(
+        exchange,
+        'a page waits too long',
+        `${inSeconds(end - start)}, above ${inSeconds(boundMs)}`,
+      );
+  }
+}
+
+/** Returns the time of a miss through a parent, over a new connection. */
+function wayMs({ setup }: Evidence, { file }: Exchange): number {
+  const { pops, popMs, originMs, thinkMs, originBytesPerMs, chunkMs } = setup;
+  const betweenPops = pops > 1 ? 6 * popMs + chunkMs : 0;
+  return SLACK_MS + betweenPops + 6 * Math.max(...originMs) + thinkMs + file.size / originBytesPerMs;
+}
+
+function boundOf(evidence: Evidence, exchange: Exchange): number {
+  const { setup, history } = evidence;
+  const others = history.exchanges.filter((other) => overlap(other, exchange, 1_000));
+  const neighbors = others.filter(({ address }) => networkOf(address) === networkOf(exchange.address));
+  const downloads = others.filter(({ visit }) => visit.file !== PAGES);
+  let ms = wayMs(evidence, exchange) + neighbors.length / FETCHES_PER_MS.network;
+  // A parent takes 256 responses of a PoP, and 64 of one of its networks.
+  if (exchange.visit.pop === setup.cutOff) ms += (others.length / 64) * wayMs(evidence, exchange);
+  if (evidence.lacks(exchange, 'files', 'processor')) ms += SLACK_MS + others.length / FETCHES_PER_MS.short;
+  if (evidence.lacks(exchange, 'processor'))
+    ms += (downloads.length * exchange.file.size) / BUSY_BYTES_PER_MS;
+  return setup.originConnections === undefined
+    ? ms
+    : ms + connectionMs(evidence, exchange, setup.originConnections);
+}
+
+/** Returns how long other fetches may keep all connections to the origin. Only a download in slices can give way. */
+function connectionMs(evidence: Evidence, exchange: Exchange, connections: number): number {
+  const { thinkMs, originMs, originBytesPerMs } = evidence.setup;
+  const fetches = evidence.history.fetches.filter((fetch) => overlap(fetch, exchange));
+  const busyMs = sum(fetches, (fetch) => {
+    const { file, person, headers, fault, bytes, start, end } = fetch;
+    const isPassed = person !== 'guest' || headers.cookie !== undefined || headers['x-device'] !== undefined;
+    const waitMs = Math.min(end, exchange.end) - Math.max(start, exchange.start);
+    const givesWay =
+      evidence.isSliced(file) && !isPassed && !fault && !evidence.lacks(fetch, 'memory', 'spare memory');
+    return (
+      4 * Math.max(...originMs) +
+      (givesWay ? Math.min(waitMs, thinkMs + bytes / originBytesPerMs + PAUSE_MS) : waitMs)
+    );
+  });
+  // One network gets at most half of the connections.
+  return busyMs / (connections / 2);
+}
+
+const networkOf = (address: string): string => address.replace(/\.\d+$/, '');
