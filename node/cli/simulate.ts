@@ -17,7 +17,7 @@ import { guessPublished, readPublished, withPublished } from './simulation/publi
 import type { ReplayOptions } from './simulation/replay.ts';
 import { htmlReport, textReport, verdict } from './simulation/report.ts';
 import { retiredFields } from './simulation/retired.ts';
-import { downloadBytesMaxFor, filesInRuns } from './simulation/slices.ts';
+import { filesInRuns } from './simulation/slices.ts';
 import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from './simulation/trace.ts';
 
 export interface SimulateOptions {
@@ -99,7 +99,7 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
   const storages = (options.storage ?? STORAGE)
     .split(',')
     .map((text) => setting('--storage', text.trim(), (size) => storageOf(size, unique)));
-  const inRuns = filesInRuns(trace, downloadBytesMaxFor(Math.min(...storages) * (settings.scale ?? 1)));
+  const inRuns = filesInRuns(trace);
   const input = { ...logged, warnings: [...logged.warnings, ...(inRuns > 0 ? [runsWarning(inRuns)] : [])] };
   const policies = await comparePolicies(trace, storages, { ...layout, ...settings }, (done) =>
     progress(`${Math.floor(100 * done)} % replayed`),

@@ -11,22 +11,6 @@ export const STORED_HEAD_BYTES = HEAD_BYTES + 32;
 
 /** Size up to which any file stays in one piece if it is requested without a range, bytes. It includes most segments. */
 export const WHOLE_BYTES_MAX = 8 * SLICE_BYTES;
-/** The same for a download, because each slice costs a fill and a record of its own. */
-export const DOWNLOAD_BYTES_MAX = 64 * SLICE_BYTES;
-/** Share of a store that one such download may take. */
-const DOWNLOAD_SHARE = 1 / 64;
-
-/** Returns the size up to which a store keeps a download in one piece, which is evicted and replicated as a whole. */
-export const downloadBytesMaxOf = (storage: {
-  readonly budget: number;
-  readonly maxObject: number;
-}): number => Math.min(DOWNLOAD_BYTES_MAX, DOWNLOAD_SHARE * storage.budget, storage.maxObject);
-
-/** Whether a file that is first requested without a range is sliced. Few clients read audio or video to the end. */
-export const isSliced = (
-  { size, isMedia }: { readonly size: number; readonly isMedia: boolean },
-  downloadBytesMax: number,
-): boolean => size > WHOLE_BYTES_MAX && (isMedia || size > downloadBytesMax);
 
 /** The *start* of audio or video is what a player buffers before it plays: the first slices, and their size in bytes. */
 export const START_SLICES = 2;

@@ -5,7 +5,7 @@ import { byLongitude } from '../../node/cli/simulation/longitudes.ts';
 import { REACTIVE_POLICIES } from '../../node/cli/simulation/policies.ts';
 import { PresagePolicy } from '../../node/cli/simulation/presage.ts';
 import { type Policy, Replay } from '../../node/cli/simulation/replay.ts';
-import { downloadBytesMaxFor, withSlices } from '../../node/cli/simulation/slices.ts';
+import { withSlices } from '../../node/cli/simulation/slices.ts';
 import { type Trace, TraceBuilder, topLevelDomain } from '../../node/cli/simulation/trace.ts';
 import { table } from '../../node/platform/terminal.ts';
 import { hash32 } from '../../protocol/core/math/rendezvous.ts';
@@ -49,7 +49,7 @@ function* againstCooperative(log: string, trace: Trace, shares = SHARES): Iterab
   if (!cooperative) throw new Error('no policy is called cooperative');
   for (const share of shares) {
     const options = optionsOf(trace, share);
-    const sliced = withSlices(trace, downloadBytesMaxFor(options.storage));
+    const sliced = withSlices(trace);
     const play = (policy: Policy) => new Replay(sliced, options, policy).run();
     const [ours, peer] = [play(new PresagePolicy()), play(cooperative)];
     yield {

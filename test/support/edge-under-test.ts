@@ -113,12 +113,7 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
   );
   const machine = realMachine(undefined, { clock: realClock, metrics });
   const edge = new Edge(
-    {
-      ...edgeOptions(SHIPPED, 'pop-1'),
-      // Downloads are sliced from 8 MiB on, so that tests of slices need no larger files.
-      downloadBytesMax: 0,
-      ...setting.options,
-    },
+    { ...edgeOptions(SHIPPED, 'pop-1'), ...setting.options },
     {
       ...machine,
       random: seededRandom(1),

@@ -1,15 +1,11 @@
 import { PIECE_BYTES } from '../../../protocol/core/ports/extents.ts';
 import {
   depthOf,
-  downloadBytesMaxOf,
   HEAD_BYTES,
-  isSliced,
   SLICE_BYTES,
   START_SLICES,
+  WHOLE_BYTES_MAX,
 } from '../../../protocol/core/slices.ts';
-import { isMediaKind } from '../../../protocol/sites/file-types.ts';
-import { specOf } from '../../config/keys.ts';
-import { parseSize } from '../../config/units.ts';
 import { sharedFloats } from './ranges.ts';
 import type { Trace, TraceSlices } from './trace.ts';
 
@@ -42,24 +38,20 @@ export function slicesOf({ slices }: Trace, file: number): number[] {
 
 const sharedIntegers = (length: number): Uint32Array => new Uint32Array(new SharedArrayBuffer(4 * length));
 
-/** Returns the size up to which a PoP with default settings and this storage keeps a download in one piece, bytes. */
-export const downloadBytesMaxFor = (budget: number): number =>
-  downloadBytesMaxOf({ budget, maxObject: parseSize(String(specOf('storage.maxObject').default)) });
-
 /** Cuts the large files of a trace into heads and slices, as the daemon would. */
-export function withSlices(trace: Trace, downloadBytesMax: number): Trace {
-  const cut = cutOf(trace, downloadBytesMax);
+export function withSlices(trace: Trace): Trace {
+  const cut = cutOf(trace);
   if (cut.slices === 0) return trace;
   const resources = resourcesOf(trace, cut);
   return { ...trace, ...resources, ...requestsOf(trace, cut, resources.slices) };
 }
 
 /** Returns the number of files whose slices `withSlices` joins into runs. */
-export const filesInRuns = (trace: Trace, downloadBytesMax: number): number =>
-  cutOf(trace, downloadBytesMax).lengths.filter((length) => length > 1).length;
+export const filesInRuns = (trace: Trace): number =>
+  cutOf(trace).lengths.filter((length) => length > 1).length;
 
-function cutOf(trace: Trace, downloadBytesMax: number): Cut {
-  const extents = extentsOf(trace, downloadBytesMax);
+function cutOf(trace: Trace): Cut {
+  const extents = extentsOf(trace);
   const limit = SLICES_MAX.base + SLICES_MAX.perRequest * trace.requests;
   let cut = new Cut(trace, extents, RUNS_MAX);
   for (let runs = RUNS_MAX / 2; runs >= 1 && cut.reads + cut.slices > limit; runs /= 2)
@@ -68,15 +60,11 @@ function cutOf(trace: Trace, downloadBytesMax: number): Cut {
 }
 
 /** Returns how far clients have read each sliced file, bytes, and at least into its first slice; 0 for the other files. */
-function extentsOf(
-  { resource, ranges, sizes, kinds, beginsWithRange }: Trace,
-  downloadBytesMax: number,
-): Float64Array {
+function extentsOf({ resource, ranges, sizes, beginsWithRange }: Trace): Float64Array {
   const extents = new Float64Array(sizes.length);
   ranges?.end.forEach((end, index) => {
     const file = resource[index]!;
-    const traits = { size: sizes[file]!, isMedia: isMediaKind(kinds?.[file] ?? 0) };
-    if (beginsWithRange?.[file] ? traits.size > PIECE_BYTES : isSliced(traits, downloadBytesMax))
+    if (sizes[file]! > (beginsWithRange?.[file] ? PIECE_BYTES : WHOLE_BYTES_MAX))
       extents[file] = Math.max(extents[file]!, end, HEAD_BYTES + 1);
   });
   return extents;

@@ -5,7 +5,7 @@ import { WITHOUT_FORECASTS } from './foresight.ts';
 import { bestThresholds, Oracle, PopularityPush, REACTIVE_POLICIES, ThresholdPush } from './policies.ts';
 import { PresagePolicy } from './presage.ts';
 import { type Policy, type PolicyOutcome, Replay, type ReplayOptions } from './replay.ts';
-import { downloadBytesMaxFor, withSlices } from './slices.ts';
+import { withSlices } from './slices.ts';
 import type { Trace } from './trace.ts';
 
 /** Input of a replay thread. */
@@ -21,12 +21,11 @@ export class ReplayWorker {
   readonly #task: ReplayTask;
 
   constructor(task: ReplayTask) {
-    this.#task = task;
+    this.#task = { ...task, trace: withSlices(task.trace) };
   }
 
   replay(storage: number, policies: readonly string[]): PolicyOutcome[] {
-    const { options, progress } = this.#task;
-    const trace = withSlices(this.#task.trace, downloadBytesMaxFor(storage * (options.scale ?? 1)));
+    const { trace, options, progress } = this.#task;
     const outcomes: PolicyOutcome[] = [];
     for (const name of policies) {
       const policy = createPolicy(name, trace, outcomes.at(-1)?.prefetchedBytes ?? 0);

@@ -35,8 +35,6 @@ export interface Source {
   readonly isStored?: boolean;
   /** Whether the response is passed on only because it has come from a parent. From the origin, it would be stored. */
   readonly isStorable?: boolean;
-  /** See `Streaming.isDownload`. If the body breaks off, its rest is fetched as slices. */
-  readonly isDownload?: boolean;
   /** Whether the request shared the fetch of another one. Absent if it had no part in a fill. */
   readonly isCollapsed?: boolean;
   /** Whether it has arrived for a personal request of this client, or of the same person. */

@@ -131,7 +131,7 @@ export function continuedReply(
       // Continue only after the first byte; before it, another reply can take over.
       // If the origin fails a client's own request for a small file, that client gets the failure.
       mayContinue: ({ code }) =>
-        hasBegun && (source.isCollapsed || source.isDownload || !code.startsWith('ORIGIN_') || misses > 0),
+        hasBegun && (source.isCollapsed || !code.startsWith('ORIGIN_') || misses > 0),
       async next(range, failure) {
         const skipsMiss = misses === 0 && wouldBePassed && offer.readers() === 'all';
         if (misses++ >= MISSES_MAX || skipsMiss || !last.fallback || failure.code === 'ORIGIN_CHANGED')

@@ -144,15 +144,7 @@ export class Evaluator {
   evaluate(fill: Fill, request: FillRequest, fetched: Fetched): FillOutcome {
     const { options, limits } = this.#context;
     const { response } = fetched;
-    const sliceable = this.#fills.slicer.fileOf(request, response);
-    const isDownload =
-      sliceable !== undefined &&
-      this.#fills.slicer.isDownload(request, response, sliceable) &&
-      !this.#fills.records.get(fill.key16).hasUnfinishedDownload &&
-      // Slice a file for which memory or disk are short now. In one piece, it would only be passed on.
-      !this.#writer.backlog.isCrowded &&
-      this.#context.deps.blobs.admits?.(sliceable.size) !== false;
-    const file = isDownload ? undefined : sliceable;
+    const file = this.#fills.slicer.fileOf(request, response);
     const { status, length = 0 } = file ? { status: 200 } : response;
     const { resolved, lines } = request;
     const { key16 } = resolved;
@@ -233,18 +225,12 @@ export class Evaluator {
         this.#fills.publish(fill, { resolved, lines, stored: undefined });
     }
     this.#context.partials.drop(key16);
-    if (isDownload) {
-      const record = this.#fills.records.edit(key16);
-      record.hasUnfinishedDownload = true;
-      void fill.done.then((replica) => (record.hasUnfinishedDownload = !replica));
-    }
     return this.#writer.stream(
       fill,
       request,
       file ? this.#fills.slicer.cutHead(file, fetched, request, fill) : fetched,
       {
         file,
-        isDownload,
         originStatus: response.status,
         headers,
         names,

@@ -44,7 +44,6 @@ export class FillWriter {
     described: Pick<
       Streaming,
       | 'file'
-      | 'isDownload'
       | 'originStatus'
       | 'headers'
       | 'names'
@@ -63,8 +62,6 @@ export class FillWriter {
     const body = new StreamingBody(this.#context.deps);
     // Detect no stalls in what may be a live stream, where pauses are normal.
     if (described.end !== 'doubtful') body.stallMs = this.#context.options.collapseTimeoutMs;
-    // Fetch a download at full speed. The origin would close the connection of a client that pauses.
-    if (described.isDownload) body.hurry();
     if (fetched.silence) body.silence = fetched.silence;
     this.backlog.reserve(length, fill.done);
     fill.waiters.streaming({ body, length, end: described.end });

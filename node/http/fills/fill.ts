@@ -206,8 +206,6 @@ export interface Streaming extends Aged {
   readonly kind: 'streaming';
   /** Set if the body is only the head of a file. */
   readonly file: SlicedFile | undefined;
-  /** Whether the body is all of a large file, whose parts could also be fetched as slices. */
-  readonly isDownload: boolean;
   readonly status: number;
   /** Differs from `status` if a head was cut from a whole file. */
   readonly originStatus: number;

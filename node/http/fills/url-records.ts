@@ -36,8 +36,6 @@ export interface UrlRecord {
   varyNames?: readonly string[];
   /** The way of the next range of a file that was not sliced: fetch all of it, or pass the range on at once. */
   unsliced?: 'fetch' | 'pass' | undefined;
-  /** Whether a download in one piece has begun, and is not stored. The next one is sliced, so that its parts stay. */
-  hasUnfinishedDownload?: boolean;
   /** Whether it is known to have a marker. Most URLs have none, and ending one costs a read of the disk. */
   hasMarker?: boolean;
   growth?: GrowthChecks;

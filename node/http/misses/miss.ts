@@ -23,8 +23,6 @@ export interface Miss {
   readonly isDelayed?: boolean;
   /** Whether the head of the file is fresh, and only slices are missing. That head is then no reply. */
   readonly lacksSlices?: boolean;
-  /** Whether a download in one piece has broken off. Its rest comes as slices, so its start need not come again. */
-  readonly isSliced?: boolean;
   /** Whether its client has already got a stale response. */
   readonly isBackground?: boolean;
   /** Whether the range reaches past the known end of the file. */

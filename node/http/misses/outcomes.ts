@@ -3,7 +3,6 @@ import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { commonVariant, isParticular } from '../../../protocol/core/replica.ts';
-import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -206,14 +205,8 @@ export class Outcomes {
     if (reason) return { reason };
     // Keep the fill running, because a HEAD client leaves before the body, for which the fill was started.
     if (request.method === 'HEAD') fill.waiters.retain();
-    const isFar = isAhead(request, streaming, streaming.isDownload ? SLICE_BYTES : AHEAD_MAX_BYTES);
-    // Slice a download for a range that is far ahead. Download managers leave their first response early.
-    if (isFar && streaming.isDownload && !leader && request.lane !== 'personal') {
-      this.#fills.withdraw(fill);
-      return { reason: 'unrelated' };
-    }
     // Request a range that is far ahead separately, unless the origin has ignored one and would do so again.
-    if (isFar && !(leader && wanted.ownRange) && !streaming.ignoresRanges) {
+    if (isFarAhead(request, streaming) && !(leader && wanted.ownRange) && !streaming.ignoresRanges) {
       const fetched = await sendRead(this.#context, exchange);
       if (!repeats(fetched.response, streaming)) {
         const ahead = passRange(this.#context, exchange, fetched, { why, detail: 'range-ahead' });
@@ -229,9 +222,8 @@ export class Outcomes {
       if (isRetry(first)) return first;
       if (first !== fill) return this.replyOf(miss, wanted, this.#fills.move(wanted.requester, fill, first));
     }
-    const { status, headers, body, length, file, isDownload, isReusable, rule, isFromPeer, receivedAt } =
-      streaming;
-    // Store the body at full speed, or a slowed client would hold a connection to the origin until its last byte.
+    const { status, headers, body, length, file, isReusable, rule, isFromPeer, receivedAt } = streaming;
+    // Store a body in one piece at full speed, or a slowed client would hold a connection to the origin until its end.
     if (request.limits?.isSlowed && streaming.end !== 'doubtful') body.hurry();
     return {
       status,
@@ -251,7 +243,6 @@ export class Outcomes {
             why,
             originStatus: isFromPeer ? undefined : streaming.originStatus,
             isStored: true,
-            isDownload,
             isForOnePerson: wanted.crossed !== undefined || isParticular(streaming.variant),
             isCollapsed: !leader,
             isReusable,
@@ -263,8 +254,7 @@ export class Outcomes {
       file,
       fallback: async (error) => {
         const failure = error === undefined ? undefined : coded(error);
-        if (failure && leader && !isOfCache(failure) && !(isDownload && body.length > 0))
-          return failureReply(failure, pop, why);
+        if (failure && leader && !isOfCache(failure)) return failureReply(failure, pop, why);
         // Withdraw the fill and retry: another client's request has failed, or the bytes are no longer there.
         this.#fills.withdraw(fill);
         return undefined;
@@ -419,11 +409,11 @@ function retainAfterRange({ exchange }: Miss, { fill, wanted }: Part, { status }
   if (status === 206 && !wanted.ownRange && !exchange.permit.signal.aborted) fill.waiters.retain();
 }
 
-/** Whether the requested range is more than `bytes` ahead of those that were received. */
-function isAhead(request: EdgeRequest, streaming: Streaming, bytes: number): boolean {
+/** Whether the requested range is too far ahead of the bytes that were received to wait for it. */
+function isFarAhead(request: EdgeRequest, streaming: Streaming): boolean {
   if (request.range === undefined || streaming.length === undefined || streaming.status !== 200) return false;
   const [first] = parseRanges(request.range, streaming.length) ?? [];
-  return first !== undefined && first.start - streaming.body.length > bytes;
+  return first !== undefined && first.start - streaming.body.length > AHEAD_MAX_BYTES;
 }
 
 /** Whether the response to a range is only the arriving body once more, from its start. */

@@ -1,15 +1,10 @@
-import { fileKindOf, isMediaKind, KINDS, namesFile } from '../../../protocol/sites/file-types.ts';
+import { namesFile } from '../../../protocol/sites/file-types.ts';
 import { type Fields, firstOf } from './fields.ts';
 
 /** Whether a media type is that of gRPC. gRPC-Web is ordinary HTTP, and does not count. */
 export const isGrpc = (type = ''): boolean => /^application\/grpc\s*(?:[+;]|$)/i.test(type);
 
 export const isEventStream = (type = ''): boolean => /^text\/event-stream\s*(?:;|$)/i.test(type);
-
-/** Object stores often send no true type, so the extension counts too. */
-export const isAudioOrVideo = (key: string, headers: Fields): boolean =>
-  /^(?:audio|video)\//i.test(firstOf(headers, 'content-type') ?? '') ||
-  isMediaKind(KINDS.indexOf(fileKindOf(key)));
 
 /** Whether a response consists of server-sent events, or of parts that replace each other, as in MJPEG. */
 export function hasEvents(headers: Fields): boolean {

@@ -200,10 +200,6 @@ class FileBlobs implements Blobs {
     }
   }
 
-  admits(optionalBytes: number): boolean {
-    return this.#options.disks.working.every((disk) => this.#disks[disk]!.space.admits(optionalBytes));
-  }
-
   create(options?: StoreOptions, follower?: Follower): BlobWriter {
     return this.#spool(options, follower);
   }

@@ -50,8 +50,6 @@ export interface Blobs {
   chunkHashes(hash: BlobHash): Promise<readonly BlobHash[]>;
   /** Stores a blob from one buffer. Throws `STORE_FULL`. */
   put(bytes: Uint8Array, options?: StoreOptions): Promise<BlobHash>;
-  /** Whether a blob with these `optionalBytes` would be accepted now. If absent, any is. */
-  admits?(optionalBytes: number): boolean;
   /** Starts to write a blob whose hash is not yet known. */
   create(options?: StoreOptions, follower?: Follower): BlobWriter;
   /** Starts or resumes a blob whose chunks a transfer writes in any order. Written chunks survive a restart. */

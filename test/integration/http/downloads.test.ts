@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { request } from 'undici';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { downloadBytesMaxOf, sliceOf } from '../../../protocol/core/slices.ts';
+import { sliceOf } from '../../../protocol/core/slices.ts';
 import { startEdge } from '../../support/edge-under-test.ts';
 import { MIB } from '../../support/file-origin.ts';
 import { freePort } from '../../support/ports.ts';
@@ -15,11 +15,7 @@ const FILE = randomBytes(12 * MIB + 123);
 const FIRST_BYTES = 3 * MIB;
 
 /** `first` takes over the response to the first request after its first bytes. Without it, that is complete too. */
-async function begin(
-  first?: (response: ServerResponse) => void,
-  type = 'application/zip',
-  budgetBytes = 1024 * MIB,
-) {
+async function begin(first?: (response: ServerResponse) => void, type = 'application/zip') {
   const ranges: (string | undefined)[] = [];
   const origin = createServer(({ headers: { range } }, response) => {
     const [, from = '0', to = ''] = /^bytes=(\d+)-(\d*)$/.exec(range ?? '') ?? [];
@@ -39,8 +35,6 @@ async function begin(
   await once(origin.listen(await freePort(), '127.0.0.1'), 'listening');
   const under = await startEdge({
     origin: `http://127.0.0.1:${(origin.address() as AddressInfo).port}`,
-    options: { downloadBytesMax: 64 * MIB },
-    blobs: { budgetBytes },
   });
   onTestFinished(async () => {
     origin.close().closeAllConnections();
@@ -53,24 +47,14 @@ async function begin(
     ranges,
     open,
     read: async (range?: string, path?: string) => buffer((await open(range, path)).body),
-    sizes: () => stored().map(({ size }) => size),
     slices: () => stored().filter(({ key }) => sliceOf(key)).length,
   };
 }
 
 describe('A download', () => {
-  it('is stored in one piece, even while its client reads nothing', async () => {
-    const { open, read, sizes, ranges } = await begin();
-    const { body } = await open();
-    await expect.poll(sizes).toEqual([FILE.length]);
-    expect((await buffer(body)).equals(FILE)).toBe(true);
-    expect((await read(`bytes=${9 * MIB}-`)).equals(FILE.subarray(9 * MIB))).toBe(true);
-    expect(ranges).toEqual([undefined]);
-  });
-
   it.each([
     ['it is a video', 'video/mp4', undefined, '/file'],
-    ['its name is that of a video', 'application/octet-stream', undefined, '/file.mp4'],
+    ['it is an archive', 'application/zip', undefined, '/file.zip'],
     ['it begins with a range', 'application/zip', 'bytes=0-', '/file'],
   ])('is sliced if %s', async (_, type, range, path) => {
     const { read, slices } = await begin(undefined, type);
@@ -78,7 +62,7 @@ describe('A download', () => {
     await expect.poll(slices).toBe(13);
   });
 
-  it('continues with slices if the origin breaks off, and does not request all of it again', async () => {
+  it('continues if the origin breaks off, and does not request all of it again', async () => {
     const { read, slices, ranges } = await begin(
       (response) => void elapse(100, 'slowness').then(() => response.destroy()),
     );
@@ -97,35 +81,5 @@ describe('A download', () => {
     const requests = ranges.length;
     expect((await read(`bytes=${5 * MIB}-`)).equals(rest)).toBe(true);
     expect(ranges).toHaveLength(requests);
-  });
-
-  it('is sliced the next time if its client has left early', async () => {
-    const closed = Promise.withResolvers<void>();
-    const { open, read, slices } = await begin((response) => {
-      if (response.closed) closed.resolve();
-      response.once('close', closed.resolve);
-    });
-    const { body } = await open();
-    let received = 0;
-    for await (const piece of body) {
-      received += piece.length;
-      if (received === FIRST_BYTES) break;
-    }
-    await closed.promise;
-    expect((await read()).equals(FILE)).toBe(true);
-    await expect.poll(slices).toBe(13);
-  });
-
-  it('is sliced if the store has no room for it beside the others that are arriving', async () => {
-    const { open, read, slices } = await begin(() => undefined, undefined, 20 * MIB);
-    const { body } = await open(undefined, '/other');
-    expect((await read()).equals(FILE)).toBe(true);
-    await expect.poll(slices).toBe(13);
-    body.on('error', () => undefined).destroy();
-  });
-
-  it('takes only a small share of a store', () => {
-    const limitOf = (budget: number, maxObject = 2 ** 30) => downloadBytesMaxOf({ budget, maxObject }) / MIB;
-    expect([limitOf(2 ** 40), limitOf(2 ** 30), limitOf(2 ** 40, 20 * MIB)]).toEqual([64, 16, 20]);
   });
 });

@@ -39,7 +39,6 @@ async function begin(setting: Partial<EdgeSetting> = {}): Promise<void> {
   for (const { path, body } of FILES) origin.put(path, body);
   under = await startEdge({
     origin: await origin.listen(),
-    options: { downloadBytesMax: 64 * MIB },
     ...setting,
   });
   poisoned.buffers = 0;

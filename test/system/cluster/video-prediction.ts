@@ -3,7 +3,7 @@ import { createServer, get, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { PresagePolicy } from '../../../node/cli/simulation/presage.ts';
 import { Replay } from '../../../node/cli/simulation/replay.ts';
-import { downloadBytesMaxFor, withSlices } from '../../../node/cli/simulation/slices.ts';
+import { withSlices } from '../../../node/cli/simulation/slices.ts';
 import { type LoggedRequest, TraceBuilder, topLevelDomain } from '../../../node/cli/simulation/trace.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { SLICE_BYTES, START_BYTES } from '../../../protocol/core/slices.ts';
@@ -115,7 +115,7 @@ export async function measureAndPredictVideos() {
     const builder = new TraceBuilder();
     for (const view of views) builder.add(view);
     const placed = new Map(cluster.pops.map((_, pop) => [`p${pop}`, pop]));
-    const trace = withSlices(builder.finish(POPS, topLevelDomain, placed), downloadBytesMaxFor(STORAGE));
+    const trace = withSlices(builder.finish(POPS, topLevelDomain, placed));
     const layout = await measuredLayout(cluster);
     const options = { ...layout, storage: STORAGE, bandwidth: 50 << 20 };
     const measured = {

@@ -5,7 +5,7 @@ import { PresagePolicy } from '../../../node/cli/simulation/presage.ts';
 import { type Policy, Replay } from '../../../node/cli/simulation/replay.ts';
 import { slicesOf, withSlices } from '../../../node/cli/simulation/slices.ts';
 import { type LoggedRequest, TraceBuilder, topLevelDomain } from '../../../node/cli/simulation/trace.ts';
-import { DOWNLOAD_BYTES_MAX, SLICE_BYTES as MIB } from '../../../protocol/core/slices.ts';
+import { SLICE_BYTES as MIB } from '../../../protocol/core/slices.ts';
 import { Sightings } from '../../../protocol/placement/sightings.ts';
 import { KINDS } from '../../../protocol/sites/file-types.ts';
 import { spread } from '../../bench/fleeting-loads.ts';
@@ -31,7 +31,7 @@ function inPlace(
       ['p1', 1],
     ]),
   );
-  const trace = withSlices(files, DOWNLOAD_BYTES_MAX);
+  const trace = withSlices(files);
   const replay = new Replay(
     trace,
     { ...ringLayout(2), ...ROOMY },
@@ -104,7 +104,7 @@ it('lets the slices of a download learn together, however deep they lie', () => 
 });
 
 it('bounds waiting and replicated bytes in a replay of a long library', () => {
-  const trace = withSlices(spread(library(6_000), 5), DOWNLOAD_BYTES_MAX);
+  const trace = withSlices(spread(library(6_000), 5));
   const play = (policy: Policy) => new Replay(trace, { ...ringLayout(5), ...ROOMY }, policy).run();
   const ours = play(new PresagePolicy({ hasForecasts: false }));
   const theirs = play(REACTIVE_POLICIES.find(({ name }) => name === 'cooperative')!);

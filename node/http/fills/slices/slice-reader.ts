@@ -62,8 +62,6 @@ export interface SliceClient {
   readonly begunAt: number | undefined;
   /** The purge fence of the head, if that is stored. */
   readonly fence: PurgeFence | undefined;
-  /** Whether a rule limits its speed. */
-  readonly isSlowed: boolean;
   /** See `Permit.beforeFetch`. */
   beforeFetch(): Promise<void> | undefined;
   /** Whether to fetch a slice of which the response to the client's own `range` has only a part. */
@@ -214,12 +212,11 @@ export class SliceReader {
     const { first, last } = indexesOf(range);
     const opened: [number, Promise<OpenSlice>][] = [];
     let position = Math.max(range.start, HEAD_BYTES);
-    let storedUntil = 0;
     let next = first;
     const open = () => {
       const isAhead =
         !memory.isExhausted && this.#fills.slicer.mayReadAhead(this.#request.requester, this.#file);
-      const horizon = Math.max(position, storedUntil) + (isAhead ? ahead.bytes : 0);
+      const horizon = position + (isAhead ? ahead.bytes : 0);
       while (next <= last && next * SLICE_BYTES <= horizon)
         openRun(Math.min(last + 1 - next, isAhead ? ahead.runSlices : 1));
     };
@@ -235,16 +232,8 @@ export class SliceReader {
           })
           .catch(() => undefined)
           .then(awaitRun);
-        if (this.#client?.isSlowed) followStore(next, opening).catch(() => undefined);
         opened.push([next++, opening]);
       }
-    };
-    // Read the client's own response as fast as it is stored, or a slowed client would hold its connection to the origin.
-    const followStore = async (index: number, opening: Promise<OpenSlice>): Promise<void> => {
-      const isStored = (await (await opening).stored) !== undefined;
-      if (!isStored || !this.#own?.isOpen || this.#request.requester.signal?.aborted) return;
-      storedUntil = Math.max(storedUntil, (index + 1) * SLICE_BYTES);
-      open();
     };
     return {
       *[Symbol.iterator]() {

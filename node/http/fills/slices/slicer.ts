@@ -13,7 +13,6 @@ import {
   fileOfHead,
   HEAD_BYTES,
   HEAD_STATUS,
-  isSliced,
   rangeOfSlice,
   SLICE_BYTES,
   type Slice,
@@ -38,7 +37,6 @@ import { isVersion, rangeField, refusalOf, sized } from '../../origins/ranges.ts
 import { underRules } from '../../proxy/origin-request.ts';
 import { cachePolicyOf } from '../../semantics/cache-policy.ts';
 import { type Fields, firstOf, withoutFields } from '../../semantics/fields.ts';
-import { isAudioOrVideo } from '../../semantics/media-types.ts';
 import { namedHashOf } from '../../semantics/named-content.ts';
 import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../../semantics/ranges.ts';
 import { NARROWING } from '../../semantics/request-fields.ts';
@@ -212,16 +210,6 @@ export class Slicer {
   fileOf(request: FillRequest, response: OriginResponse): SlicedFile | undefined {
     const size = this.#heads.has(response.body) ? rangeIn(response)?.size : sizeToSlice(request, response);
     return size === undefined ? undefined : this.#describe(request, response, size);
-  }
-
-  /** Whether a response that could be sliced is a download, which costs less in one piece. */
-  isDownload(request: FillRequest, { status, headers }: OriginResponse, { size }: SlicedFile): boolean {
-    // A slow client cannot follow an encrypted file while it is written, and would wait for its end.
-    if (status !== 200 || request.resolved.site.private) return false;
-    return !isSliced(
-      { size, isMedia: isAudioOrVideo(request.resolved.key, headers) },
-      this.#context.options.downloadBytesMax,
-    );
   }
 
   #describe(request: FillRequest, response: OriginResponse, size: number): SlicedFile | undefined {

@@ -171,9 +171,7 @@ export class Slices {
       const lacking = mayMeetChange ? await reader.firstLacking(checked({ start, end })) : undefined;
       if (lacking !== undefined) await reader.open(lacking);
       else if (missing && (!request.range || isLater)) await reader.open(missing);
-      // Open the first slice early for a slowed client, or the origin's response would wait while it reads the head.
-      const opensFirst = isPartial || needsSlices || request.limits?.isSlowed === true;
-      for await (const piece of joined(head.body, reader, { start, end }, opensFirst)) {
+      for await (const piece of joined(head.body, reader, { start, end }, isPartial || needsSlices)) {
         hasBegun = true;
         yield piece;
       }
@@ -294,7 +292,6 @@ export class Slices {
     return new SliceReader(this.#context, this.#fills, file, reading, {
       begunAt,
       fence,
-      isSlowed: request.limits?.isSlowed === true && !child,
       beforeFetch: permit.beforeFetch,
       // Fetch the rest of the slice if it will be read: the reader of a segment goes on, but one that seeks does not.
       completes: ({ key16 }, { start, end }) =>

@@ -4,7 +4,7 @@ import { REACTIVE_POLICIES } from '../../../../node/cli/simulation/policies.ts';
 import { Replay, type ReplayOptions } from '../../../../node/cli/simulation/replay.ts';
 import { filesInRuns, withSlices } from '../../../../node/cli/simulation/slices.ts';
 import { type LoggedRequest, type Trace, TraceBuilder } from '../../../../node/cli/simulation/trace.ts';
-import { DOWNLOAD_BYTES_MAX, HEAD_BYTES, SLICE_BYTES as MIB } from '../../../../protocol/core/slices.ts';
+import { HEAD_BYTES, SLICE_BYTES as MIB } from '../../../../protocol/core/slices.ts';
 
 type Row = Partial<LoggedRequest> & Pick<LoggedRequest, 'bytes'>;
 
@@ -19,7 +19,7 @@ function traceOf(rows: readonly Row[]): Trace {
 /** The origin takes 100 ms, and 10 ms for each MiB. */
 function replayed(rows: readonly Row[], changes: Partial<ReplayOptions> = {}) {
   const options = { ...localLayout(1, 100), fetchRate: 100 * MIB, bandwidth: 1e9, storage: 1e12, ...changes };
-  return new Replay(withSlices(traceOf(rows), DOWNLOAD_BYTES_MAX), options, REACTIVE_POLICIES[0]!).run();
+  return new Replay(withSlices(traceOf(rows)), options, REACTIVE_POLICIES[0]!).run();
 }
 
 const part = (start: number, mebibytes: number): Row => ({
@@ -50,11 +50,10 @@ describe('A replayed file', () => {
   it.each([
     ['a short video', { bytes: 8 * MIB }, 1],
     ['a long video', { bytes: 9 * MIB }, 10],
-    ['a download', { key: '/a.zip', bytes: 64 * MIB }, 1],
-    ['a huge download', { key: '/a.zip', bytes: 65 * MIB }, 66],
+    ['a download', { key: '/a.zip', bytes: 9 * MIB }, 10],
     ['a file that begins with a range', { key: '/a.zip', ...part(0, 2) }, 3],
   ])('has the pieces that the daemon gives %s', (_, row, pieces) => {
-    const { sizes } = withSlices(traceOf([row]), DOWNLOAD_BYTES_MAX);
+    const { sizes } = withSlices(traceOf([row]));
     expect(sizes).toHaveLength(pieces);
     expect(sizes.reduce((sum, size) => sum + size)).toBe(row.bytes);
   });
@@ -98,8 +97,8 @@ describe('A replayed file', () => {
 
   it('is replayed in longer pieces if the log has too many slices', () => {
     const trace = traceOf([{ bytes: 1e15 }, { key: '/b.mp4', bytes: 20 * MIB }]);
-    const { sizes } = withSlices(trace, DOWNLOAD_BYTES_MAX);
-    expect([filesInRuns(trace, DOWNLOAD_BYTES_MAX), sizes.length < 5_000]).toEqual([1, true]);
+    const { sizes } = withSlices(trace);
+    expect([filesInRuns(trace), sizes.length < 5_000]).toEqual([1, true]);
     expect(sizes.reduce((sum, size) => sum + size)).toBe(1e15 + 20 * MIB);
   });
 });
