@@ -1,24 +1,12 @@
-import { hash } from 'node:crypto';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { areSame, fingerprintOf } from '../../../protocol/core/fingerprint.ts';
 import { commonVariant, type Replica } from '../../../protocol/core/replica.ts';
-import { SLICE_BYTES, type SlicedFile, sliceKey } from '../../../protocol/core/slices.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { bodyIdOf, type StoredResponse } from '../cache/stored-response.ts';
-import type { OriginResponse } from '../origins/origin.ts';
+import type { StoredResponse } from '../cache/stored-response.ts';
 import type { CachePolicy } from '../semantics/cache-policy.ts';
-import { clientHeadersOf } from '../semantics/client-headers.ts';
-import { codingOf, type Fields, firstOf, withoutFields } from '../semantics/fields.ts';
-import { rangeIn } from '../semantics/ranges.ts';
+import { type Fields, withoutFields } from '../semantics/fields.ts';
 import { clearanceOf, unkeyedList } from '../semantics/unkeyed.ts';
-import {
-  asWhole,
-  nameOf,
-  personalOf,
-  unkeyedPartOf,
-  unknownPartOf,
-  variantFor,
-} from '../semantics/variants.ts';
+import { nameOf, personalOf, unkeyedPartOf } from '../semantics/variants.ts';
 import { ConstantHeaders } from './constant-headers.ts';
 import type { FillRequest, UpstreamRequest } from './fill.ts';
 import { fillFor } from './fill-request.ts';
@@ -32,11 +20,9 @@ import { backgroundRequest, detached, fieldsSelecting } from './requests.ts';
 // client sends the same value, a second one never comes. The common variant is then fetched after the first response,
 // and is *cleared* for that value: peers can have it, but requests with another value still miss.
 //
-// A range of a large file is not stored as a particular variant, and has no body to compare. There, the same strong ETag and
-// total length stand for the same body. The background request fetches the head, and the clients' later ranges the slices.
-//
 // - The shared response always comes from a request without the unknown headers.
-// - It is stored only if it has the body that the clients got.
+// - It is stored only if it has the body that the clients got. An equal ETag proves nothing: an API key may change the
+//   bytes and keep it. So a range, which has no body to compare, starts no attempt.
 // - A failed attempt is remembered for that body, and `constant-headers.ts` backs off for headers that keep mattering.
 
 const TRIED_MAX = 16_384;
@@ -57,9 +43,6 @@ export class CommonVariants {
   readonly #constant: ConstantHeaders;
   /** Bodies for which the request is in progress, or got another response. */
   readonly #tried = new BoundedMap<string, true>(TRIED_MAX);
-  /** The unknown headers for which the origin has sent a range of a version, and the last ones of each version. */
-  readonly #ranges = new BoundedMap<string, true>(TRIED_MAX);
-  readonly #lastOfVersion = new BoundedMap<string, string>(TRIED_MAX);
 
   /** `complete` runs a fill without a client. */
   constructor(context: EdgeContext, complete: (request: FillRequest) => Promise<Replica | undefined>) {
@@ -96,38 +79,6 @@ export class CommonVariants {
     );
     if (!isCleared && lifetimeMs >= LIFETIME_MIN_MS && deps.cluster?.hasPeers())
       await this.#clear(request, model, fields);
-  }
-
-  /** Like `consider`, for a storable response that is only passed on, because it is a range or too large. Never rejects. */
-  async considerPart(request: UpstreamRequest, response: OriginResponse, policy: CachePolicy): Promise<void> {
-    const { resolved, lines } = request;
-    const { deps, options } = this.#context;
-    const { headers } = response;
-    const [validator = '', size = 0] = [firstOf(headers, 'etag'), rangeIn(response)?.size];
-    if (!validator.startsWith('"') || size <= SLICE_BYTES || !mayNotMatter(request, policy)) return;
-    const variant = commonVariant(variantFor(lines, asWhole(response)));
-    const file = { key: resolved.key, size, validator, coding: codingOf(headers), variant };
-    const [version, part] = [versionOf(request, file), unknownPartOf(lines)];
-    const hasTwoValues = (this.#lastOfVersion.get(version) ?? part) !== part;
-    this.#lastOfVersion.set(version, part);
-    this.#ranges.set(version + part, true);
-    const fields = this.#fieldsFor(request, variant, clientHeadersOf(lines));
-    if (!fields || !options.makesBackgroundRequests) return;
-    const model = { status: 200, headers, file, bodyId: bodyIdOf(file, ''), variant };
-    const held = (await deps.index.load(resolved.key16))
-      .filter((replica) => replica.variant === variant && deps.index.validity(replica) === 'valid')
-      .map((replica) => this.#context.stored(replica, resolved.site))
-      .find((stored) => stored.fresh(deps.demand.now()));
-    if (held && held.clearance === undefined) return;
-    // If the same head is cleared for another header value, this request is the second value that got this body.
-    const isOfOther = held?.bodyId === model.bodyId && !held.selectedBy(lines);
-    if (hasTwoValues || isOfOther) await this.#fetch(request, model, fields, undefined);
-    else if (!held) await this.#clear(request, model, fields);
-  }
-
-  /** Whether the origin has sent this version for the unknown headers of a request, so that its slices need none of them. */
-  hasSent(request: UpstreamRequest, file: SlicedFile): boolean {
-    return this.#ranges.has(versionOf(request, file) + unknownPartOf(request.lines));
   }
 
   #fieldsFor({ resolved }: UpstreamRequest, variant: string, clientHeaders?: string): Fields | undefined {
@@ -180,10 +131,6 @@ function mayNotMatter(
     !personal.some((name) => names.includes(name))
   );
 }
-
-/** Names a version of a file under the present rules. */
-const versionOf = ({ resolved }: UpstreamRequest, file: SlicedFile): string =>
-  hash('sha256', resolved.effectiveRules.configHash + sliceKey({ file, index: 0 }));
 
 /** Like `fieldsSelecting`, but also for the pages of Next.js. */
 function selecting(variant: string, repeated: Fields): Fields | undefined {

@@ -241,7 +241,7 @@ export class PassSender {
     cancel: () => void,
   ): Reply | Promise<Attempted> {
     const { miss, sent } = pass;
-    const { fills, markers } = this.#parts;
+    const { markers } = this.#parts;
     const { exchange } = miss;
     const { request, resolved } = exchange;
     const { status, sentStatus: originStatus = status, length = 0 } = fetched.response;
@@ -255,9 +255,6 @@ export class PassSender {
       request.lane === 'personal' &&
       (miss.lacksSlices || miss.stale?.stored.file || length > this.#context.options.maxObjectBytes);
     const detail = why ?? (isSliced && request.cookies.length > 0 ? whyNotStored(sent, policy) : undefined);
-    const isPart = status === 206 || (status === 200 && length > this.#context.options.maxObjectBytes);
-    if (isPart && !why && !hasChanged && !sent.hasAuthorization)
-      void fills.commonVariants.considerPart(sent, fetched.response, policy);
     if (!detail && status !== 206 && status !== 304 && !hasChanged)
       return this.#stored(pass, fetched, policy, cancel);
     const response = hasChanged ? fetched.response : this.#learn(pass, fetched, policy, detail);

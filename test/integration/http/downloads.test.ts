@@ -77,7 +77,7 @@ describe('A download', () => {
     const rest = FILE.subarray(5 * MIB);
     expect((await read(`bytes=${5 * MIB}-`)).equals(rest)).toBe(true);
     body.on('error', () => undefined).destroy();
-    await expect.poll(slices).toBe(8);
+    await expect.poll(slices).toBeGreaterThanOrEqual(10);
     const requests = ranges.length;
     expect((await read(`bytes=${5 * MIB}-`)).equals(rest)).toBe(true);
     expect(ranges).toHaveLength(requests);

@@ -36,42 +36,17 @@ describe('The ranges of a large file', () => {
     },
   );
 
-  it.each([false, true])(
-    'are stored for clients with unknown headers (known before: %s)',
-    async (isKnown) => {
-      const { get, origin, under } = await begin();
-      if (isKnown) await http({ url: `${under.url}/film`, headers: { range: `bytes=0-${MIB - 1}` } });
-      for (const headers of [APP, { 'x-requested-with': 'other' }]) {
-        await expect.poll(async () => (await get(headers)).isHit, { timeout: 20_000 }).toBe(true);
-        expect((await get(headers)).body.equals(FILM.subarray(2 * MIB, 3 * MIB))).toBe(true);
-      }
-      expect(origin.requests.filter((headers) => headers['if-range'] && headers['x-requested-with'])).toEqual(
-        [],
-      );
-    },
-  );
-
-  it.each([
-    ['another ETag', '"b"', FILM.length],
-    ['another length', '"a"', FILM.length + 1],
-  ])('are not stored if the file has %s without the header', async (_, etag, size) => {
-    const { get, origin, under, trials } = await begin();
-    const guests = Buffer.alloc(size);
-    origin.refuse = (headers) =>
-      void (headers.signature ? origin.put('/film', FILM, '"a"') : origin.put('/film', guests, etag));
-    const signed = { signature: 'keyId="a"', date: 'Sat, 02 Jan 2027 12:00:00 GMT' };
-    await get(signed);
-    await expect.poll(() => trials().length).toBe(1);
-    await expect
-      .poll(() =>
-        under.edge.fills.has(under.edge.core.resolver.resolve(new URL(under.url).host, '/film').key16),
-      )
-      .toBe(false);
-    expect((await get(signed)).body.equals(FILM.subarray(2 * MIB, 3 * MIB))).toBe(true);
-    expect([under.index.replicas.size, trials().length]).toEqual([0, 1]);
+  it('are those of a member whose key changes the bytes, but neither ETag nor length', async () => {
+    const { get, origin, under } = await begin();
+    const guests = Buffer.alloc(FILM.length);
+    origin.refuse = (headers) => void origin.put('/film', headers['x-api-key'] ? FILM : guests, '"a"');
+    for (const key of ['ann', 'bob', 'ann', 'bob'])
+      expect((await get({ 'x-api-key': key })).body.equals(FILM.subarray(2 * MIB, 3 * MIB))).toBe(true);
+    expect([under.index.replicas.size, origin.requests.length]).toEqual([0, 4]);
   });
 
   it.each([
+    ['a strong ETag', {}, APP],
     ['a weak ETag', { etag: 'W/"a"' }, APP],
     ['only a date', { etag: undefined, 'last-modified': 'Thu, 01 Jan 2015 00:00:00 GMT' }, APP],
     ['private', { 'cache-control': 'private, max-age=60' }, APP],
