@@ -4,7 +4,7 @@ import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 import { atMost } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
-import { HEAD_STATUS, isSizeOfHead } from '../../protocol/core/slices.ts';
+import { isSizeOfHead } from '../../protocol/core/slices.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import { STEM_LENGTH_MAX } from '../../protocol/purge/invalidation/stems.ts';
 import { key16OfSite, WRITES_PROTOCOL, type WriteLog } from '../../protocol/purge/invalidation/write-log.ts';
@@ -75,7 +75,7 @@ export class ClientWrites {
     this.#deps = deps;
     this.saved = deps.saved;
     this.unreported = deps.saved.log;
-    this.deletions = new OwnDeletions(deps.saved, index, deps.missedWrites, (head) => this.purgeSlices(head));
+    this.deletions = new OwnDeletions(deps.saved, index, deps.missedWrites);
     this.#limit = declareLimit(metrics, 'purge.writes', { max: DUE_MAX, used: () => purges.writes.size });
     index.catalogue.peers.onHeld = (key16, holder) => this.#announced(key16, holder);
     // Watch the unreported writes again after a restart, or a peer could bring the old response back to this PoP.
@@ -101,7 +101,7 @@ export class ClientWrites {
     await Promise.all([due.length > 0 && this.#purge(changes, due), this.save()]);
   }
 
-  /** Purges a written file whose head is about to be dropped, whatever the backlog. Resolves like `written`. */
+  /** Purges the slices of a file that was written through another PoP, whatever the backlog. Resolves like `written`. */
   async purgeSlices({ site, key16 }: Pick<Change, 'site' | 'key16'>): Promise<void> {
     const { purges, clock } = this.#deps;
     const hashes = purges.hashesOf(site);
@@ -160,7 +160,7 @@ export class ClientWrites {
   #note(change: Change): Write[] {
     const {
       purges,
-      index: { catalogue },
+      index: { catalogue, slicedFiles },
       clock,
       isStandalone,
     } = this.#deps;
@@ -175,10 +175,7 @@ export class ClientWrites {
     // The edge drops the responses of this PoP itself, but not their slices. Those need a hard purge, because a 304 would
     // join them to the head of a new file that has kept its size and validator.
     const isSliced =
-      !change.isOnlyNamed &&
-      (change.isSliced === true ||
-        catalogue.get(key16).some(({ status }) => status === HEAD_STATUS) ||
-        holders.some(({ size }) => isSizeOfHead(size)));
+      !change.isOnlyNamed && (slicedFiles.has(key16) || holders.some(({ size }) => isSizeOfHead(size)));
     const soft = !isReplaced && !isSliced;
     const own = { hashes, at, isCreated, namesHash, isSliced, target: hashes.url(key16), soft };
     const due: Write[] = [];
@@ -211,6 +208,7 @@ export class ClientWrites {
   #add(write: Write): Write | undefined {
     const added = this.#deps.purges.wrote(write);
     if (!added) this.#limit.reject();
+    else if (write.isSliced) this.#deps.index.slicedFiles.forget(write.target.scope as Key16);
     return added;
   }
 

@@ -1,7 +1,5 @@
 import type { Key16 } from '../../protocol/core/ids.ts';
 import { forEachOf } from '../../protocol/core/ports/waiting.ts';
-import type { Replica } from '../../protocol/core/replica.ts';
-import { HEAD_STATUS } from '../../protocol/core/slices.ts';
 import type { ReplicaStore } from '../services/storage/replicas.ts';
 import type { MissedWrites } from './missed-writes.ts';
 import type { SavedWrites } from './saved-writes.ts';
@@ -21,21 +19,14 @@ export class OwnDeletions {
   readonly #saved: SavedWrites;
   readonly #index: ReplicaStore;
   readonly #missed: MissedWrites | undefined;
-  readonly #purgeSlices: (head: Replica) => Promise<void>;
   readonly #pending = new Map<Key16, { before: number }>();
   #settling: Promise<void> | undefined;
 
   /** Call it before anything is served. */
-  constructor(
-    saved: SavedWrites,
-    index: ReplicaStore,
-    missed: MissedWrites | undefined,
-    purgeSlices: (head: Replica) => Promise<void>,
-  ) {
+  constructor(saved: SavedWrites, index: ReplicaStore, missed: MissedWrites | undefined) {
     this.#saved = saved;
     this.#index = index;
     this.#missed = missed;
-    this.#purgeSlices = purgeSlices;
     for (const key16 of saved.undeleted.splice(0)) {
       index.discard(key16);
       missed?.add(key16);
@@ -75,11 +66,8 @@ export class OwnDeletions {
     // Drop the old responses before the sync, because the write's request may still be loading them to drop them.
     const unchecked = writes.filter(([, { before }]) => before !== NEVER);
     await forEachOf(unchecked, DROPS_AT_ONCE, async ([key16, write]) => {
-      for (const replica of [...(await index.loadWritten(key16, true))]) {
-        if (replica.requestedAt >= write.before) continue;
-        if (replica.status === HEAD_STATUS) await this.#purgeSlices(replica);
-        await index.drop(key16, replica.variant);
-      }
+      for (const { requestedAt, variant } of [...(await index.loadWritten(key16, true))])
+        if (requestedAt < write.before) await index.drop(key16, variant);
       write.before = NEVER;
     });
     await index.sync();

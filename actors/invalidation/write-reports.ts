@@ -6,7 +6,6 @@ import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 import { atMost, forEachOf } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
-import { HEAD_STATUS } from '../../protocol/core/slices.ts';
 import { TokenBucket } from '../../protocol/core/token-bucket.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import {
@@ -128,7 +127,7 @@ export class WriteReports {
     const timeOf = ({ ageMs }: ReportedWrite) => sentAt - demand.speed * ageMs;
     for (const write of writes) purges.writes.reported(write.key16, timeOf(write));
     await index.listed;
-    const stored = writes.filter(({ key16 }) => index.catalogue.has(key16));
+    const stored = writes.filter(({ key16 }) => index.has(key16) || index.slicedFiles.has(key16));
     const budget = this.#budgets.get(from) ?? new TokenBucket(STORED_RATE, clock.monotonic());
     this.#budgets.set(from, budget);
     if (!budget.take(clock.monotonic(), stored.length)) return false;
@@ -161,8 +160,8 @@ export class WriteReports {
         site === write.site && (requestedAt < at || isInFuture(requestedAt, this.#deps.demand.now())),
     );
     const isUnread = loaded.length === 0 && this.#deps.isDiskHanging();
-    if (older.length === 0 && !isUnread) return;
-    const isSliced = older.some(({ status }) => status === HEAD_STATUS);
+    const isSliced = index.slicedFiles.has(write.key16);
+    if (older.length === 0 && !isUnread && !isSliced) return;
     if (isSliced) await this.#deps.writes.purgeSlices(write);
     const isPurged = isSliced || (await this.#purge(write));
     const left = older.filter((replica) => !isPurged || index.validity(replica) === 'valid');

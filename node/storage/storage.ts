@@ -296,6 +296,7 @@ export async function openStore(
         return segments;
       },
       learned: database.table(LEARNED),
+      roster: disks.roster,
       yieldTurn: () => deps.yieldTurn(),
     },
     { clock, demand, random, log, metrics },

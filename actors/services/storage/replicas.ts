@@ -28,6 +28,7 @@ import { HeldReplica } from '../../../protocol/replication/catalogue/held-replic
 import { type VariantId, variantHash, variantId } from '../../../protocol/replication/catalogue/versions.ts';
 import { META, nextIncarnation } from './meta.ts';
 import { Scrubber, type StorageRule } from './scrubber.ts';
+import { SlicedFiles } from './sliced-files.ts';
 import {
   blobOfRecord,
   CatalogueTables,
@@ -54,6 +55,8 @@ export interface ReplicaStoreDeps
   readonly hybrid: HybridClock;
   /** Table in which the demand for replicas is saved. */
   readonly learned: Table<unknown>;
+  /** Absent if the store has only one disk. */
+  readonly roster?: { readonly isAnyAway: boolean } | undefined;
   yieldTurn(): Promise<void>;
 }
 
@@ -79,6 +82,7 @@ export class ReplicaStore implements ReplicaIndex {
   /** Resolves when the table is loaded, and the blobs without a replica are known. */
   readonly loaded: Promise<void>;
   readonly scrubber: Scrubber;
+  readonly slicedFiles: SlicedFiles;
   readonly #options: ReplicaStoreOptions;
   readonly #blobs: Blobs;
   readonly #world: StoreWorld;
@@ -147,6 +151,12 @@ export class ReplicaStore implements ReplicaIndex {
       drop: (id) => this.commit(this.catalogue.drop(id)),
       encrypt: (replica) => this.#encrypt(replica),
     });
+    this.slicedFiles = new SlicedFiles({
+      database: deps.database,
+      secretOf: (site) => purges.hashesOf(site)?.secret,
+      has: (key16) => this.has(key16),
+      isDiskAway: () => deps.roster?.isAnyAway === true,
+    });
     const deleting = (content: BlobHash): void => void this.lost(content).catch(() => undefined);
     this.#unused = new UnusedBlobs({ blobs, clock, log, metrics, deleting });
     this.loaded = entries.loaded.then(() => this.#unused.start());
@@ -193,7 +203,16 @@ export class ReplicaStore implements ReplicaIndex {
       if (!hybrid.tooFarAhead(version.stamp, clock.now())) hybrid.observe(version.stamp, clock.now());
     }
     await index.#utility.restore(catalogue.utility);
+    await index.slicedFiles.open(index.#all(deps.yieldTurn));
     return index;
+  }
+
+  async *#all(yieldTurn: () => Promise<void>): AsyncGenerator<Replica> {
+    await this.listed;
+    for await (const { entries } of this.#entries.scan()) {
+      yield* entries.flatMap((entry) => replicaOf(entry, this.#blobs) ?? []);
+      await yieldTurn();
+    }
   }
 
   #removed(entry: EntrySummary, reason: 'evicted' | 'damaged'): void {
@@ -249,6 +268,8 @@ export class ReplicaStore implements ReplicaIndex {
     if (!this.#entries.isCurrent(entry)) return undefined;
     const replica = replicaOf(entry, this.#blobs, false);
     if (replica) {
+      // A power failure may have kept a slice, and lost its row.
+      this.slicedFiles.note(replica);
       const held = this.catalogue.restoreReplica(replica, this.#world.demand.now(), isForOneUse);
       // A purged replica must not keep its blob on disk.
       if (!held && !replica.body) this.commit(this.catalogue.drop(entry.key)).catch(() => undefined);
@@ -321,6 +342,7 @@ export class ReplicaStore implements ReplicaIndex {
   }
 
   begin(key: ResourceKey, key16: Key16, site: SiteId, configHash?: string): FetchTicket {
+    this.slicedFiles.note({ key, site });
     return { ...this.catalogue.begin(key, key16, site, configHash), requestedAt: this.#world.demand.now() };
   }
 
@@ -471,6 +493,7 @@ export class ReplicaStore implements ReplicaIndex {
   #write(id: VariantId, replica: Replica | undefined): Promise<void> {
     if (!replica) return this.#entries.delete(id);
     this.stores += 1;
+    this.slicedFiles.note(replica);
     const { body, site } = replica;
     return this.#entries.put(id, REPLICA_RECORD.encode(replica), body ?? new Uint8Array(), {
       isEncrypted: this.#options.ruleOf(site) !== 'plain',
@@ -500,7 +523,7 @@ export class ReplicaStore implements ReplicaIndex {
   async close(): Promise<void> {
     this.scrubber.stop();
     this.#unused.stop();
-    await this.flush();
+    await Promise.all([this.flush(), this.slicedFiles.close()]);
     await this.#entries.close();
   }
 

@@ -34,6 +34,7 @@ export const PARTS = {
   announcements: 1,
   newFiles: 1,
   sitePeriods: 1,
+  slicedFiles: 1,
   agreement: 2,
   operatorDocuments: 1,
   accuracy: 2,

@@ -32,6 +32,7 @@ export const TABLES = {
   releaseFindings: 52,
   markers: 55,
   sitePeriods: 58,
+  slicedFiles: 59,
   // Only the migration opens these.
   replicas: 1,
   tags: 6,

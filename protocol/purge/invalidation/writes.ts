@@ -19,8 +19,6 @@ export interface Change {
   readonly views: readonly string[];
   /** Whether its content is replaced or deleted for certain. Within one second, its validator may stay the same. */
   readonly isReplaced: boolean;
-  /** Whether a head of it has been found on disk, so that it may have slices. */
-  readonly isSliced?: boolean;
   /** Whether the origin has answered that the resource is new. */
   readonly isCreated: boolean;
   /** Whether only `Location` names it, so that it has probably not changed. */

@@ -25,6 +25,8 @@ export interface DownloadOptions {
   readonly owner: Signal | undefined;
   /** Whether the response may stay open after a pause of this length, real ms. */
   mayPause(ms: number): boolean;
+  /** Whether a purge or a write has come after its request. */
+  isOutdated(): boolean;
 }
 
 /**
@@ -60,6 +62,10 @@ export class Download {
     this.#last = { end: start, read: Promise.resolve() };
     this.#rests(0);
     body.once('close', () => this.#cancelIdle?.());
+  }
+
+  isOutdated(): boolean {
+    return this.#options.isOutdated();
   }
 
   get #isOwned(): boolean {

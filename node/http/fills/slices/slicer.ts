@@ -229,17 +229,17 @@ export class Slicer {
   }
 
   /** Cuts the head from a response. The rest of the body stays available to `fetchSlice`. */
-  cutHead(file: SlicedFile, fetched: Fetched, request: FillRequest, { waiters }: Fill): Fetched {
+  cutHead(file: SlicedFile, fetched: Fetched, request: FillRequest, fill: Fill): Fetched {
     // Append the version's id. PoPs recognize a new version by its content, and two may start with the same bytes.
     const suffix = Buffer.from(idOf(file), 'hex');
     const head = this.#heads.get(fetched.response.body);
-    const download = this.#open(file, fetched, request, head ? HEAD_BYTES : 0);
+    const download = this.#open(file, fetched, request, fill, head ? HEAD_BYTES : 0);
     const response = {
       ...fetched.response,
       status: HEAD_STATUS,
       headers: headFields(fetched.response.headers, file.size),
       length: STORED_HEAD_BYTES,
-      body: head ? Readable.from([head, suffix]) : download.cut(HEAD_RANGE, waiters, suffix),
+      body: head ? Readable.from([head, suffix]) : download.cut(HEAD_RANGE, fill.waiters, suffix),
     };
     return { ...fetched, response };
   }
@@ -252,15 +252,7 @@ export class Slicer {
     const turn = open?.turnOf(wanted);
     if (turn) await turn;
     const isAlike = open?.fetched.ticket.configHash === fill.ticket.configHash;
-    if (
-      isAlike &&
-      open.reaches(wanted) &&
-      !this.#context.deps.index.purgedSince(
-        open.fetched.ticket,
-        surrogateKeysOf(open.fetched.response.headers),
-      )
-    )
-      return cutSlice(open, wanted, fill);
+    if (isAlike && open.reaches(wanted) && !open.isOutdated()) return cutSlice(open, wanted, fill);
     const sendRange = () => send([rangeField(wanted), ['if-range', file.validator]]);
     // Only clients take turns here, because background requests have their own pace.
     const fetched = await (fill.isOwnRequest
@@ -278,12 +270,12 @@ export class Slicer {
     if (CONCLUSIVE.has(status) && !isHidden && !isOwn) this.retire(file, request.resolved);
     // The origin has ignored the range. Cut the slice from its 200, so that responses in progress can finish.
     if (range && status === 200)
-      return cutSlice(this.#open(file, fetched, request, wanted.start), wanted, fill);
+      return cutSlice(this.#open(file, fetched, request, fill, wanted.start), wanted, fill);
     response.body.destroy();
     throw refusalOf(response);
   }
 
-  #open(file: SlicedFile, fetched: Fetched, request: FillRequest, start: number): Download {
+  #open(file: SlicedFile, fetched: Fetched, request: FillRequest, fill: Fill, start: number): Download {
     const { requester } = request;
     const { deps, options } = this.#context;
     const { body, receivedAt } = fetched.response;
@@ -315,10 +307,12 @@ export class Slicer {
         );
       return !isRepeatable;
     };
+    const tags = surrogateKeysOf(fetched.response.headers);
+    const isOutdated = () => fill.invalidated || deps.index.purgedSince(fetched.ticket, tags);
     const download = new Download(
       fetched,
       Math.max(start, range.start),
-      { range, owner, mayPause },
+      { range, owner, mayPause, isOutdated },
       deps.clock,
     );
     const id = idOf(file);
