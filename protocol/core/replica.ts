@@ -149,6 +149,8 @@ export interface FetchTicket {
   readonly site: SiteId;
   /** Position in this PoP's log of applied purges. */
   readonly ordinal: number;
+  /** Position among the requests of this process. Unlike a clock, it never goes back. */
+  readonly order: number;
   /** When it was issued, demand ms. */
   readonly requestedAt?: number;
   /** `EffectiveRules.configHash` of the request. Only requests with the same one may share the response. */
@@ -190,7 +192,10 @@ export interface ReplicaIndex {
    * must not share the response. Without `tags`, every purge by surrogate key on the site matches.
    */
   purgedSince(ticket: FetchTicket, tags?: readonly string[]): boolean;
-  /** Stores a response, and resolves once it is written. Returns undefined if it was purged since or does not fit. */
+  /**
+   * Stores a response, and resolves once it is written. Returns undefined if it was purged since, if a later request has
+   * brought another, or if it does not fit.
+   */
   store(ticket: FetchTicket, response: FetchedResponse): Promise<Replica | undefined>;
   /** Adopts a replica from a peer if its fence covers all purges known here and no newer version is known. */
   adopt(replica: Replica): Promise<Replica | undefined>;

@@ -86,7 +86,7 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
   }
 
   begin(key: ResourceKey, key16: Key16, site: SiteId, configHash = ''): FetchTicket {
-    return { key, key16, site, ordinal: this.#purges.length, configHash };
+    return { key, key16, site, ordinal: this.#purges.length, order: 0, configHash };
   }
 
   async store(ticket: FetchTicket, response: FetchedResponse): Promise<Replica | undefined> {

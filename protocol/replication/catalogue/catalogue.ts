@@ -8,6 +8,7 @@ import {
   type ResourceKey,
   type SiteId,
 } from '../../core/ids.ts';
+import { isFailure } from '../../core/origin-statuses.ts';
 import { type Entries, prefixOfTag } from '../../core/ports/entries.ts';
 import type { Random } from '../../core/ports/random.ts';
 import {
@@ -52,6 +53,7 @@ import {
 // learn from this that their replicas are outdated.
 //
 // - A response is checked against the purges before it is stored, whether it comes from the origin or from a peer.
+// - A response never replaces one that this PoP has requested later, as long as that is valid and in memory.
 // - Holdings of peers are hints. They may be out of date, and most of a large store is known only by its digest.
 // - Only some replicas are in memory. The others are checked against the purges when they are loaded.
 // - Methods change memory synchronously. Those that also affect the disk return a `CatalogueChange` that the caller
@@ -98,6 +100,7 @@ export class Catalogue {
   readonly retained: RetainedSlices;
   readonly #options: CatalogueOptions;
   readonly #purges: PurgeSet;
+  #requests = 0;
   readonly inventory = new Inventory();
   readonly stems = new Stems();
   /** Decides which replicas are evicted first and which resources are replicated to this PoP. */
@@ -163,12 +166,12 @@ export class Catalogue {
   }
 
   begin(key: ResourceKey, key16: Key16, site: SiteId, configHash = ''): FetchTicket {
-    return { key, key16, site, ordinal: this.#purges.ordinal, configHash };
+    return { key, key16, site, ordinal: this.#purges.ordinal, order: ++this.#requests, configHash };
   }
 
   /**
-   * Stores a response of the origin. Returns undefined if it was requested before a matching purge or under
-   * other rules, and a change without `replica` if it exceeds the storage budget.
+   * Stores a response of the origin. Returns undefined if it was requested before a matching purge, before the stored
+   * one or under other rules, and a change without `replica` if it exceeds the storage budget.
    */
   store(ticket: FetchTicket, response: FetchedResponse, now: Moment): CatalogueChange | undefined {
     const { key, key16, site } = ticket;
@@ -186,6 +189,11 @@ export class Catalogue {
     const { variant, status, headers, content, size, body, requestedAt, receivedAt, tags, source } = response;
     const draft = new Draft();
     const id = variantId(key16, variantHash(variant));
+    const held = this.inventory.find(id);
+    if (held && this.#isLater(held, ticket)) {
+      draft.replica = held;
+      return held.content === content ? draft : undefined;
+    }
     if (!body && size > this.#options.budgetBytes) return draft;
     const version = this.#isUnannounced({ key, body, source }, id)
       ? this.#options.clock.next(now.real)
@@ -212,9 +220,16 @@ export class Catalogue {
       group: 0,
       rules: SHARING_RULES,
     };
-    this.#put(new HeldReplica(replica, handle), now.demand, draft);
+    const next = new HeldReplica(replica, handle);
+    next.order = ticket.order;
+    this.#put(next, now.demand, draft);
     this.#trim(2, draft);
     return draft;
+  }
+
+  /** Whether a replica was requested after a ticket, and still holds. The slower response may have an older version. */
+  #isLater(held: HeldReplica, { order }: FetchTicket): boolean {
+    return held.order > order && !isFailure(held.status) && this.validity.of(held) === 'valid';
   }
 
   /**
@@ -308,6 +323,7 @@ export class Catalogue {
       handle,
     );
     next.uses = existing.uses;
+    next.order = Math.max(existing.order, ticket.order);
     this.#put(next, now.demand, draft);
     return draft;
   }

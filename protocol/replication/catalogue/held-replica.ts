@@ -48,6 +48,8 @@ export class HeldReplica implements Replica {
   outdated = false;
   /** Whether the replica was removed from the catalogue. */
   dropped = false;
+  /** `FetchTicket.order` of the last request by which this process has got or confirmed it, or else 0. */
+  order = 0;
   /** Number of uses since the replica was loaded into memory. */
   uses = 0;
   /** Belongs to the edge. In a `WeakMap`, the values for all replicas would slow down each garbage collection. */
