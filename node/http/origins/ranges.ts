@@ -4,6 +4,7 @@ import type { SlicedFile } from '../../../protocol/core/slices.ts';
 import { retryDelayMs } from '../semantics/date.ts';
 import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
 import { type ByteRange, rangeIn } from '../semantics/ranges.ts';
+import { preferredValidator } from '../semantics/validators.ts';
 import type { OriginResponse } from './origin.ts';
 
 export const rangeField = ({ start, end }: ByteRange): Fields[number] => [
@@ -33,9 +34,8 @@ export function isVersion(
   const field = (name: string) => firstOf(response.headers, name);
   // A 206 must repeat ETag, but may omit the other fields (RFC 9110 §15.3.7).
   const mayOmit = response.status === 206;
-  const stated = validator.startsWith('"')
-    ? field('etag')
-    : (field('last-modified') ?? (mayOmit && validator));
+  // So one with an ETag is from another server than a version without, even if it has the same date.
+  const stated = preferredValidator(response.headers) ?? (mayOmit && !validator.startsWith('"') && validator);
   const statedCoding = field('content-encoding') ?? (mayOmit ? coding : 'identity');
   const hasCoding = statedCoding === coding || codingOf(response.headers) === coding;
   return stated === validator && hasCoding && rangeIn(response)?.size === size;

@@ -20,13 +20,16 @@ import { anonymous, isRefused, OF_HOST } from './redirects.ts';
 //
 // Two origins may have different files with the same ETag or date. So the entity tags of each later origin get its mark,
 // and conditions are translated back. A revalidation or a slice can then match only where its version came from, at
-// every PoP and without any memory.
+// every PoP and without any memory. So can a client that resumes a download, which only the tag itself can achieve.
 //
 // The company's server also hides its names behind a 404 from clients without a token. So the mirror's response is shared
 // only as that 404 would be, or an employee would get the stranger's code as a hit. The mirror never sees the token.
 
-/** The end of a marked entity tag: `e` for the origin's own tag, or `d` for its Last-Modified, and the mark of the origin. */
-const MARKED = /^(W\/)?"(.*)-([ed])\.([\da-f]{12})"$/;
+/**
+ * A marked entity tag. It ends with `e` for the origin's own tag, `u` for one without quotes or `d` for its Last-Modified,
+ * and with the mark of the origin.
+ */
+const MARKED = /^(W\/)?"(.*)-([eud])\.([\da-f]{12})"$/;
 const TAG_FIELDS = ['if-none-match', 'if-match', 'if-range'];
 /** Matches no version at any origin. */
 const NO_TAG = '"-e.000000000000"';
@@ -89,12 +92,16 @@ function conditionsFor(mark: string | undefined, headers: Fields): Fields {
     const own = tags.map((tag) => MARKED.exec(tag)).filter((parts) => parts?.[4] === mark);
     const [, weak = '', text = '', kind] = own[0] ?? [];
     if (kind === 'e') return [[name, `${weak}"${text}"`]];
+    if (kind === 'u' && name === 'if-none-match' && isBareTag(text)) return [[name, text]];
     if (kind === 'd' && /^\d{1,12}$/.test(text))
       return [[DATE_FIELDS[name] ?? name, formatDate(1000 * Number(text))]];
     return name === 'if-none-match' ? [] : [[name, NO_TAG]];
   });
   return [...withoutFields(headers, ...TAG_FIELDS, 'if-modified-since'), ...conditions];
 }
+
+/** Whether an entity tag lacks its quotes. Its origin expects it back like that. */
+const isBareTag = (tag: string): boolean => /^[!#-~]+$/.test(tag);
 
 const DATE_FIELDS: Readonly<Record<string, string>> = {
   'if-none-match': 'if-modified-since',
@@ -106,12 +113,14 @@ function marked(mark: string, { status, headers, receivedAt }: OriginResponse): 
   const own = firstOf(headers, 'etag');
   const modified = parseDate(firstOf(headers, 'last-modified') ?? '', receivedAt);
   if (own === undefined && (modified === undefined || status === 304)) return headers;
-  const [, weak = '', text] = /^(W\/)?"?(.*?)"?$/.exec(own ?? '') ?? [];
-  const tag =
+  const [text, kind] =
     own === undefined
-      ? `${hasStrongValidator(headers, receivedAt) ? '' : 'W/'}"${Math.floor((modified ?? 0) / 1000)}-d.${mark}"`
-      : `${weak}"${text}-e.${mark}"`;
-  return [...withoutFields(headers, 'etag'), ['etag', tag]];
+      ? [Math.floor((modified ?? 0) / 1000), 'd']
+      : isBareTag(own)
+        ? [own, 'u']
+        : [own.replace(/^(?:W\/)?"?|"$/g, ''), 'e'];
+  const weak = hasStrongValidator(headers, receivedAt) ? '' : 'W/';
+  return [...withoutFields(headers, 'etag'), ['etag', `${weak}"${text}-${kind}.${mark}"`]];
 }
 
 /** Returns the headers of a later origin's response, which is only for the clients that may share the `passed` 404s. */
