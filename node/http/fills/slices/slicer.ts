@@ -6,7 +6,6 @@ import { coded } from '../../../../protocol/core/errors.ts';
 import { type Key16, key16Of } from '../../../../protocol/core/ids.ts';
 import { memoized } from '../../../../protocol/core/memoized.ts';
 import { PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
-import { declareLimit, type Limit } from '../../../../protocol/core/ports/metrics.ts';
 import { atMost } from '../../../../protocol/core/ports/waiting.ts';
 import { commonVariant } from '../../../../protocol/core/replica.ts';
 import {
@@ -24,8 +23,6 @@ import {
 } from '../../../../protocol/core/slices.ts';
 import { statedDigest } from '../../../../protocol/replication/provenance/comparison.ts';
 import { needsClient } from '../../../../protocol/sites/origins.ts';
-import { mayExpire } from '../../../../protocol/sites/url-tokens.ts';
-import { FairQueue, type SlotClaim } from '../../../platform/fair-queue.ts';
 import type { Requester } from '../../admission/quotas.ts';
 import type { Resolved } from '../../admission/request.ts';
 import type { EdgeContext } from '../../cache/context.ts';
@@ -34,12 +31,9 @@ import { formatOf } from '../../formats/formats.ts';
 import { discard } from '../../origins/bodies.ts';
 import type { OriginResponse } from '../../origins/origin.ts';
 import { isVersion, rangeField, refusalOf, sized } from '../../origins/ranges.ts';
-import { underRules } from '../../proxy/origin-request.ts';
-import { cachePolicyOf } from '../../semantics/cache-policy.ts';
-import { type Fields, firstOf, withoutFields } from '../../semantics/fields.ts';
+import { type Fields, firstOf } from '../../semantics/fields.ts';
 import { namedHashOf } from '../../semantics/named-content.ts';
 import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../../semantics/ranges.ts';
-import { NARROWING } from '../../semantics/request-fields.ts';
 import { surrogateKeysOf } from '../../semantics/surrogate-keys.ts';
 import { ifRangeMatches } from '../../semantics/validators.ts';
 import { variantFor } from '../../semantics/variants.ts';
@@ -48,6 +42,7 @@ import type { Fill, FillRequest } from '../fill.ts';
 import { extentOf } from '../fill-request.ts';
 import { fieldsSelecting } from '../requests.ts';
 import { Download } from './download.ts';
+import { PausedDownloads } from './paused-downloads.ts';
 import { SliceTurns } from './slice-turns.ts';
 
 /** How long a version is not sliced after the origin has failed to send a range of it, real ms. */
@@ -82,20 +77,14 @@ export class Slicer {
   /** The heads of the files of which these bodies are another range. */
   readonly #heads = new WeakMap<object, Buffer>();
   readonly #turns: SliceTurns;
-  readonly #paused: FairQueue;
-  readonly #pausedLimit: Limit;
+  readonly #paused: PausedDownloads;
   /** Retired versions, until this monotonic time, ms. */
   readonly #retired = new BoundedMap<string, number>(RETIRED_MAX);
 
   constructor(context: EdgeContext) {
-    const max = Math.ceil(context.options.originConnections / 4);
     this.#context = context;
     this.#turns = new SliceTurns(context.deps.clock);
-    this.#paused = new FairQueue(max);
-    this.#pausedLimit = declareLimit(context.deps.metrics, 'origin.paused', {
-      max,
-      used: () => this.#paused.active,
-    });
+    this.#paused = new PausedDownloads(context);
   }
 
   /** Returns the response that the origin has sent for this client's own request, if it is being cut into slices. */
@@ -277,36 +266,12 @@ export class Slicer {
 
   #open(file: SlicedFile, fetched: Fetched, request: FillRequest, fill: Fill, start: number): Download {
     const { requester } = request;
-    const { deps, options } = this.#context;
-    const { body, receivedAt } = fetched.response;
+    const { deps } = this.#context;
+    const { body } = fetched.response;
     const range = rangeIn(fetched.response) ?? HEAD_RANGE;
     const isClient = requester.hasQuotas !== undefined;
     const owner = isClient ? requester.signal : undefined;
-    const policy = cachePolicyOf(
-      fetched.response,
-      { heuristic: undefined, sharesCookies: false },
-      receivedAt,
-    );
-    // Without a lifetime from the origin, assume that the link works only once, so a closed download could not resume.
-    let isRepeatable = !isClient || (policy.isExplicit && policy.lifetimeMs > 0);
-    let probe: Promise<unknown> | undefined;
-    let place: SlotClaim | undefined;
-    const mayPause = (ms: number) => {
-      // Limit the pause for another PoP by time, because it does not report when its client leaves.
-      const isAwaited = isClient
-        ? !owner?.aborted
-        : requester.signal !== undefined && ms < options.clientTimeoutMs;
-      if (!isAwaited) return false;
-      place ??= this.#paused.take(requester.network);
-      if (place) return true;
-      if (isRepeatable) this.#pausedLimit.reject();
-      else
-        probe ??= this.#repeats(file, request).then(
-          (result) => (isRepeatable = result),
-          () => (probe = undefined),
-        );
-      return !isRepeatable;
-    };
+    const mayPause = this.#paused.policyFor(file, request, fetched.response);
     const tags = surrogateKeysOf(fetched.response.headers);
     const isOutdated = () => fill.invalidated || deps.index.purgedSince(fetched.ticket, tags);
     const download = new Download(
@@ -322,33 +287,10 @@ export class Slicer {
       if (this.#downloads.get(id) === download) this.#downloads.delete(id);
     };
     body.once('close', () => {
-      place?.release();
       if (body.readableEnded && download.hasUncutBytes) deps.clock.after(TAIL_MS, forget);
       else forget();
     });
     return download;
-  }
-
-  /** Whether a download could continue later, as a request for its last byte shows. Throws `ORIGIN_*` or `CANCELLED`. */
-  async #repeats(file: SlicedFile, request: FillRequest): Promise<boolean> {
-    const { resolved, path, headers, credentials, requester } = request;
-    // Do not probe with a token: one that works now may expire before a slow client needs the last slice.
-    if (resolved.signed || needsClient(resolved.effectiveRules.settings) || mayExpire(file.key)) return false;
-    const fields: Fields = [
-      ...withoutFields(headers, 'accept-encoding', ...NARROWING),
-      ...credentials,
-      ['accept-encoding', file.coding],
-      rangeField({ start: file.size - 1, end: file.size }),
-      ['if-range', file.validator],
-    ];
-    // The request names no network, because paused downloads may have taken the whole share of the client's.
-    const response = await this.#context.deps.origin.fetch({
-      ...underRules(resolved, path, fields),
-      method: 'GET',
-      signal: requester.signal,
-    });
-    discard(response);
-    return response.status === 206 && isVersion(response, file);
   }
 }
 
