@@ -262,9 +262,11 @@ export class Upstream {
     const conditions =
       stored && !slice ? this.#parts.revalidations.conditionsFor(stored, deps.demand.now()) : [];
     // Revalidate directly: it costs the origin no body, and a parent's 304 would leave no trace in the provenance.
+    // A PoP that cannot reach the origin asks its parent for the whole response instead.
     // A slice still streams from the parent after a failed pull, because the parent may only be busy.
     const send = (fields: Fields) => {
-      const route = conditions.length > 0 || request.purpose === 'refresh' ? undefined : fill.route();
+      const isDirect = conditions.length > 0 && !deps.fetchTimes.isFailing(request.resolved.site.id);
+      const route = isDirect || request.purpose === 'refresh' ? undefined : fill.route();
       return route
         ? this.#sendBy(route, request, fields, fill)
         : this.#send(request, [...conditions, ...fields], fill);
