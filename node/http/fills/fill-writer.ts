@@ -2,6 +2,7 @@ import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import { exceeds } from '../../../protocol/core/ports/metrics.ts';
+import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { isParticular, type Replica } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import type { Resolved } from '../admission/request.ts';
@@ -20,6 +21,8 @@ import { EAGER_BYTES_MAX, StreamingBody } from './streaming-body.ts';
 
 /** Time for which a body waits for the disk before it is only passed on, real ms. */
 const DISK_MS = 10_000;
+/** Longest wait of a piece for a slow reader, real ms. An origin gives up a response that makes no progress for a minute. */
+const STALL_MS = 15_000;
 
 /** Writes the origin responses of fills to the store. */
 export class FillWriter {
@@ -139,7 +142,7 @@ export class FillWriter {
         const isEager = end !== 'doubtful' && (response.length ?? body.length) <= EAGER_BYTES_MAX;
         const stall = isEager ? undefined : body.stalled();
         isPaced ||= stall !== undefined;
-        if (stall) await stall;
+        if (stall) await (end === 'certain' ? atMost(clock, STALL_MS, stall) : stall);
         if (fill.pace) await fill.pace(chunk.length);
         const pause = fill.waiters.received(chunk.length);
         if (check && !check.add(chunk)) this.#distrust(fill, resolved, body);
