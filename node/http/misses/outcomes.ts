@@ -331,6 +331,9 @@ export class Outcomes {
     if (outcome.why !== 'partial' && !isDistress(response.status)) this.#markers.end(exchange.resolved);
     if (wanted.crossed) return passedReply(this.#context, exchange, response, source);
     if (wanted.ownRange) {
+      // Learn nothing from a shortage or a missing head, or the next range would fetch all of a file that can be sliced.
+      if (this.#fills.slicer.canSlice(wanted, response))
+        return passRange(this.#context, exchange, outcome, source);
       if (fits && this.#fills.slicer.isStorable(wanted, response)) record.unsliced = 'fetch';
       else if (size !== undefined && !wanted.uncollapsed) record.unsliced = 'pass';
       return passRange(this.#context, exchange, outcome, source);

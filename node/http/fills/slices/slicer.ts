@@ -127,8 +127,7 @@ export class Slicer {
     const range = response.status === 206 ? rangeIn(response) : undefined;
     if (!range || !this.isStorable(request, response)) return fetched;
     const part = sized(response, range);
-    const file =
-      range.size > wholeMaxOf(request, response) ? this.#describe(request, part, range.size) : undefined;
+    const file = this.#fileOfPart(request, part);
     // After If-Range, a 206 may lack fields of the complete response (RFC 9110 §15.3.7).
     const hasAllFields = firstOf(fields, 'if-range') === undefined;
     const isStart = range.start === 0 && hasAllFields;
@@ -136,6 +135,20 @@ export class Slicer {
     if (file) return { ...fetched, response: await this.#withHead(request, file, part, send) };
     const isWhole = isStart && range.end === range.size && range.size <= this.#context.options.maxObjectBytes;
     return isWhole ? { ...fetched, response: asWhole(part) } : fetched;
+  }
+
+  /** Whether the file of which a response is a range may be stored in slices. */
+  canSlice(request: FillRequest, response: OriginResponse): boolean {
+    return (
+      response.status === 206 &&
+      this.isStorable(request, response) &&
+      this.#fileOfPart(request, response) !== undefined
+    );
+  }
+
+  #fileOfPart(request: FillRequest, part: OriginResponse): SlicedFile | undefined {
+    const size = rangeIn(part)?.size ?? 0;
+    return size > wholeMaxOf(request, part) ? this.#describe(request, part, size) : undefined;
   }
 
   /** Requests the head for a response with another range. Returns the response, which is usable in any case. */
