@@ -89,7 +89,7 @@ export class Auditor {
     if (policy.refusal || response.status !== suspect.status) return undefined;
     const headers = [...storedFields(response, policy.omit), ...notesFor(request, response.headers)];
     if (!areStorable(headers) || variantFor(request.lines, response) !== suspect.variant) return undefined;
-    if (!(await this.#hasDigest(suspect, statedDigest(response))) || fill.invalidated) return undefined;
+    if (!(await this.#hasDigest(suspect, statedDigest(response))) || fill.isOutdated) return undefined;
     const { index, cluster } = this.#context.deps;
     const { variant, status, content, size, body } = suspect;
     cluster?.audits?.observeLifetime(suspect.site, policy.lifetimeMs);

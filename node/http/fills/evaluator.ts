@@ -1,41 +1,25 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
-import { isDenial, isDistress, isFailure, isRefusal } from '../../../protocol/core/origin-statuses.ts';
+import { isDenial, isDistress, isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import { exceeds } from '../../../protocol/core/ports/metrics.ts';
 import { isParticular, type Replica } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
-import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/core/wire/http-metadata.ts';
 import type { Discarded } from '../../../protocol/replication/parent-messages.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { heldAfterFailure } from '../cache/lookup.ts';
-import {
-  type Fetched,
-  isReusable,
-  lifetimeRuleOf,
-  type StoredResponse,
-  storedFields,
-} from '../cache/stored-response.ts';
-import { bodiless } from '../messages/messages.ts';
+import type { Fetched } from '../cache/stored-response.ts';
 import type { OriginHead } from '../origins/origin.ts';
-import { bornAtOf } from '../semantics/cache-policy.ts';
-import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
-import { unknownPartOf, variantFor } from '../semantics/variants.ts';
-import { turnOf } from './background-turn.ts';
+import { unknownPartOf } from '../semantics/variants.ts';
 import type { Cacheability } from './cacheability.ts';
 import type { CommonVariants } from './common-variants.ts';
-import { endOf } from './endless.ts';
 import type { Fill, FillOutcome, FillRequest, Uncacheable } from './fill.ts';
-import { isOwnRequest, requiredStatusOf } from './fill-request.ts';
+import { isOwnRequest } from './fill-request.ts';
 import { FillWriter } from './fill-writer.ts';
-import { renewsSession } from './sessions.ts';
-import { headFields, type Slicer } from './slices/slicer.ts';
+import type { Slicer } from './slices/slicer.ts';
 import { validated } from './stripped-responses.ts';
 import type { Obtained } from './upstream.ts';
 import type { UrlRecords } from './url-records.ts';
+import { type Storable, servesStale, type Unstorable, verdictOn } from './verdict.ts';
 import { withdrawExpired } from './withdrawals.ts';
-
-/** Fields without which a head cannot name its slices. */
-const VERSION_FIELDS = new Set(['etag', 'last-modified', 'content-encoding', 'vary']);
 
 /** The members of `Fills` that an evaluator needs. */
 interface EvaluatorParts {
@@ -44,11 +28,10 @@ interface EvaluatorParts {
   readonly cacheability: Cacheability;
   readonly commonVariants: CommonVariants;
   noteVary(key16: Key16, names: readonly string[]): void;
-  publish(fill: Fill, request: Pick<FillRequest, 'resolved' | 'lines' | 'stored'>): void;
-  withdraw(fill: Fill): void;
+  nameOf(request: Pick<FillRequest, 'resolved' | 'lines' | 'stored'>): string;
 }
 
-/** Decides what becomes of the response to a fill: whether it is stored, whole or in slices, and who may join it. */
+/** Carries out the verdict on the response to a fill (`verdict.ts`): begins to store it, and records what it has shown. */
 export class Evaluator {
   readonly #context: EdgeContext;
   readonly #fills: EvaluatorParts;
@@ -57,12 +40,12 @@ export class Evaluator {
   constructor(context: EdgeContext, fills: EvaluatorParts) {
     this.#context = context;
     this.#fills = fills;
-    this.#writer = new FillWriter(context, fills.cacheability, (fill) => fills.withdraw(fill));
+    this.#writer = new FillWriter(context, fills.cacheability);
   }
 
   /** Ends a fill whose response no client may get. */
   discard(fill: Fill, why: Discarded): FillOutcome {
-    this.#fills.withdraw(fill);
+    fill.withdraw();
     this.#fills.cacheability.explain(fill.key16, 'cookie');
     return { kind: 'discarded', why };
   }
@@ -74,7 +57,7 @@ export class Evaluator {
     const { response } = obtained.fetched;
     // Pass a denial or overload on to the child, which must learn of it and validates the response itself.
     const isOfParent = request.isForChild && (isDenial(response.status) || isDistress(response.status));
-    if (isOfParent || this.#servesStale(request, response.status))
+    if (isOfParent || servesStale(this.#context, request, response.status))
       return this.#conclude(fill, request, obtained);
     const result = await validated(this.#context, request.resolved, stripped, response);
     if (typeof result !== 'string')
@@ -90,24 +73,6 @@ export class Evaluator {
   #withdrawExpired(request: FillRequest, response: OriginHead, successor?: Replica): void {
     if (!isOwnRequest(request) && request.lane !== 'authorized' && !sliceOf(request.resolved.key))
       void withdrawExpired(this.#context, request.resolved, request.stored, response, successor);
-  }
-
-  /** Returns the stored response for a client whose fill has got an error. */
-  #heldAfter(
-    { resolved, lines, stored, isBackground }: FillRequest,
-    status: number,
-  ): StoredResponse | undefined {
-    const isAwaited = !sliceOf(resolved.key) && !isBackground;
-    return isFailure(status) && isAwaited
-      ? heldAfterFailure(this.#context, resolved, lines, stored)
-      : undefined;
-  }
-
-  #servesStale(request: FillRequest, status: number): boolean {
-    if (!isFailure(status)) return false;
-    // A 429 to a client's request may be meant for that client, so leave it to the stale policy below.
-    if (request.staleIfError && (status !== 429 || turnOf(request))) return true;
-    return this.#context.stalePolicy.allows(this.#heldAfter(request, status), request.lines, status);
   }
 
   #conclude(fill: Fill, request: FillRequest, obtained: Obtained): FillOutcome {
@@ -142,105 +107,82 @@ export class Evaluator {
 
   /** Begins to store a response, or returns why it cannot be stored. */
   evaluate(fill: Fill, request: FillRequest, fetched: Fetched): FillOutcome {
-    const { options, limits } = this.#context;
+    const { slicer, cacheability } = this.#fills;
     const { response } = fetched;
-    const file = this.#fills.slicer.fileOf(request, response);
-    const { status, length = 0 } = file ? { status: 200 } : response;
-    const { resolved, lines } = request;
-    const { key16 } = resolved;
-    const { cacheability } = this.#fills;
-    const isSlice = sliceOf(resolved.key) !== undefined;
-    if (this.#servesStale(request, status) && !renewsSession(request, response.headers)) {
+    const { resolved, isBackground } = request;
+    const verdict = verdictOn(this.#context, request, fetched, {
+      file: slicer.fileOf(request, response),
+      wasEndless: cacheability.whyUncacheable(resolved.key16) === 'event-stream',
+      wasNotReusable: cacheability.wasNotReusable(resolved.key16),
+    });
+    if (verdict.kind === 'stale') {
+      const { status } = response;
       response.body.destroy();
       const error = new PresageError('ORIGIN_UNREACHABLE', `the origin responded with status ${status}`, {
         status,
       });
       return { kind: 'failed', error };
     }
-    const uncacheable = (why: Uncacheable, isStorable = false): FillOutcome => {
-      cacheability.explain(key16, why);
-      return { kind: 'uncacheable', why, isStorable, ...fetched };
-    };
-    // Do not store an error over a good response, which a higher stale-if-error limit could still serve.
-    const held = this.#heldAfter(request, status);
-    if (held && !isFailure(held.status)) return uncacheable('status');
-    // The origin has confirmed the client's own copy. That does not show whether the response may be stored.
-    if (response.status === 304) return { ...fetched, kind: 'uncacheable', why: 'partial' };
-    const wasEndless = cacheability.whyUncacheable(key16) === 'event-stream';
-    cacheability.explain(key16, undefined);
     // Remember the refusal: the origin wants credentials, which no background request has.
-    if (request.isBackground && (status === 401 || status === 403)) cacheability.refused(resolved);
-    // Do not record a 408, 429 or 5xx as uncacheable, or waiting peers would give up the URL.
-    if ((request.purpose === 'warming' || (request.isBackground && request.isForChild)) && isDistress(status))
-      return { ...fetched, kind: 'uncacheable', why: 'status' };
-    if (status !== (requiredStatusOf(request) ?? status))
-      return uncacheable(status === 206 ? 'partial' : 'status');
-    const policy = this.#context.cachePolicyOf(
-      resolved,
-      { status, headers: response.headers },
-      response.receivedAt,
-    );
-    const framed = response.framed || bodiless(status);
-    const why =
-      policy.refusal ?? (!framed ? 'framing' : length > options.maxObjectBytes ? 'size' : undefined);
-    // Do not store a parent's response without a lifetime, which could never be verified.
-    // An audit must not repeat a request that may work only once, and a 304 would confirm a forged body.
-    const needsOrigin = fetched.parent && policy.lifetimeMs === 0 && !request.isBackground && !isSlice;
-    if (why || needsOrigin) {
-      this.#notReusable(request, status);
-      return uncacheable(why ?? 'freshness', !why);
-    }
-    const end = endOf(resolved, response, policy);
-    // Turn collapsing on only once such a body has ended, or a further client would start in a live stream's past.
-    const mayBeEndless = end === 'doubtful' || (end === 'likely' && wasEndless);
-    if (end === 'doubtful' && wasEndless && cacheability.wasNotReusable(key16))
-      return uncacheable('event-stream');
-    const fields = storedFields(response, policy.omit);
-    const headers = file ? headFields(fields, file.size) : fields;
-    if (file && policy.omit.some((name) => VERSION_FIELDS.has(name))) return uncacheable('private');
-    if (!areStorable(headers) || exceeds(limits.key, request.resolved.key.length)) return uncacheable('size');
-    const tags = surrogateKeysOf(headers);
-    fill.tags = [...fill.tags, ...tags];
-    if (!tagsFit(tags)) {
-      const reason = `its surrogate keys have more than ${TAGS_LENGTH_MAX} characters`;
-      this.#writer.notStored(request.resolved, new PresageError('ORIGIN_PROTOCOL', reason));
-      this.#notReusable(request, status);
-      return uncacheable('size');
-    }
-    const { names, lifetimeMs } = policy;
-    this.#fills.noteVary(key16, names);
-    const variant = request.crossed?.variant ?? variantFor(lines, { status, headers });
-    if (exceeds(limits.variant, variant.length)) return uncacheable('vary');
-    if (!this.#writer.backlog.accepts(file || isSlice ? 0 : response.length)) return uncacheable('overload');
-    this.#context.deps.cluster?.audits?.observeLifetime(request.resolved.site.id, lifetimeMs);
+    if (isBackground && (response.status === 401 || response.status === 403)) cacheability.refused(resolved);
+    if (verdict.kind === 'unstorable') return this.#pass(request, fetched, verdict);
+    const why = this.#whyNoRoom(request, fetched, verdict);
+    return why
+      ? this.#pass(request, fetched, { why, shows: 'reason' })
+      : this.#store(fill, request, fetched, verdict);
+  }
+
+  #pass(request: FillRequest, fetched: Fetched, verdict: Omit<Unstorable, 'kind'>): FillOutcome {
+    const { why, shows, isStorable = false, fault } = verdict;
+    const { cacheability } = this.#fills;
+    if (shows !== 'nothing')
+      cacheability.explain(request.resolved.key16, shows === 'distress' ? undefined : why);
+    if (shows === 'unshareable') this.#notReusable(request, verdict.status ?? fetched.response.status);
+    if (fault) this.#writer.notStored(request.resolved, new PresageError('ORIGIN_PROTOCOL', fault));
+    return { kind: 'uncacheable', why, isStorable, ...fetched };
+  }
+
+  /** Checks the limits of this PoP, which count their rejections. */
+  #whyNoRoom({ resolved }: FillRequest, { response }: Fetched, { head }: Storable): Uncacheable | undefined {
+    const { limits } = this.#context;
+    if (exceeds(limits.key, resolved.key.length)) return 'size';
+    this.#fills.noteVary(resolved.key16, head.names);
+    if (exceeds(limits.variant, head.variant.length)) return 'vary';
+    return this.#writer.backlog.accepts(head.file || sliceOf(resolved.key) ? 0 : response.length)
+      ? undefined
+      : 'overload';
+  }
+
+  #store(
+    fill: Fill,
+    request: FillRequest,
+    fetched: Fetched,
+    { head, tags, mayBeEndless }: Storable,
+  ): FillOutcome {
+    const { cacheability, slicer } = this.#fills;
+    const { resolved, lines } = request;
+    const { file, lifetimeMs, variant } = head;
+    const isSlice = sliceOf(resolved.key) !== undefined;
+    fill.receivedHead(tags);
+    cacheability.explain(resolved.key16, undefined);
+    this.#context.deps.cluster?.audits?.observeLifetime(resolved.site.id, lifetimeMs);
     if (lifetimeMs === 0 && !isSlice) {
       // Each request needs its own revalidation, so collapsing would only delay it.
-      this.#notReusable(request, status);
-      this.#fills.withdraw(fill);
+      this.#notReusable(request, file ? 200 : head.originStatus);
+      fill.withdraw();
     } else if (!request.crossed || !isParticular(variant)) {
       const record = () => cacheability.reusable(resolved, unknownPartOf(lines));
+      // Turn collapsing on only once such a body has ended, or a further client would start in a live stream's past.
       if (mayBeEndless) void fill.done.then((replica) => replica && record());
       else if (!isSlice) record();
-      if (!request.uncollapsed && !fill.invalidated)
-        this.#fills.publish(fill, { resolved, lines, stored: undefined });
+      if (!request.uncollapsed) fill.publish(this.#fills.nameOf({ resolved, lines, stored: undefined }));
     }
-    this.#context.partials.drop(key16);
+    this.#context.partials.drop(resolved.key16);
     return this.#writer.stream(
       fill,
       request,
-      file ? this.#fills.slicer.cutHead(file, fetched, request, fill) : fetched,
-      {
-        file,
-        originStatus: response.status,
-        headers,
-        names,
-        variant,
-        lifetimeMs,
-        bornAt: bornAtOf(policy, headers, fetched.receivedAt),
-        rule: lifetimeRuleOf(resolved.effectiveRules, policy, { status, headers }),
-        isReusable: end !== 'doubtful' && isReusable(policy, variant, headers),
-        end,
-      },
+      file ? slicer.cutHead(file, fetched, request, fill) : fetched,
+      head,
     );
   }
 }

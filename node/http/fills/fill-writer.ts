@@ -18,6 +18,7 @@ import { detectingEndless } from './endless.ts';
 import { type Fill, type FillRequest, notesFor, type Streaming } from './fill.ts';
 import { hashCheckOf } from './hash-check.ts';
 import { EAGER_BYTES_MAX, StreamingBody } from './streaming-body.ts';
+import type { Storable } from './verdict.ts';
 
 /** Time for which a body waits for the disk before it is only passed on, real ms. */
 const DISK_MS = 10_000;
@@ -29,35 +30,15 @@ export class FillWriter {
   readonly backlog: Backlog;
   readonly #context: EdgeContext;
   readonly #cacheability: Cacheability;
-  readonly #withdraw: (fill: Fill) => void;
 
-  /** `withdraw` receives the fills whose response could not be stored. */
-  constructor(context: EdgeContext, cacheability: Cacheability, withdraw: (fill: Fill) => void) {
+  constructor(context: EdgeContext, cacheability: Cacheability) {
     this.#context = context;
     this.backlog = new Backlog(context.options.backlogBytes, context.deps);
     this.#cacheability = cacheability;
-    this.#withdraw = withdraw;
   }
 
   /** Starts to store a response, which clients can read in the meantime. */
-  stream(
-    fill: Fill,
-    request: FillRequest,
-    fetched: Fetched,
-    described: Pick<
-      Streaming,
-      | 'file'
-      | 'originStatus'
-      | 'headers'
-      | 'names'
-      | 'variant'
-      | 'lifetimeMs'
-      | 'bornAt'
-      | 'rule'
-      | 'isReusable'
-      | 'end'
-    >,
-  ): Streaming {
+  stream(fill: Fill, request: FillRequest, fetched: Fetched, described: Storable['head']): Streaming {
     const { status, sentStatus = status, headers, length } = fetched.response;
     const notes = notesFor(request, described.headers);
     const metadata =
@@ -115,7 +96,7 @@ export class FillWriter {
       if (error) this.notStored(resolved, error);
       aborted ??= writer?.abort();
       writer = undefined;
-      this.#withdraw(fill);
+      fill.withdraw();
       body.stored(undefined);
     };
     const waitFor = (disk: Promise<void>) =>
@@ -128,8 +109,7 @@ export class FillWriter {
     const passOn = async (): Promise<void> => {
       this.#cacheability.explain(resolved.key16, 'event-stream');
       this.#cacheability.notReusable(resolved, unknownPartOf(lines), response.status);
-      fill.invalidated = true;
-      this.#withdraw(fill);
+      fill.outdate();
       if (!body.hasStragglers) stopStoring();
     };
     const silence = ofDownload ? undefined : body.silence;
@@ -159,10 +139,10 @@ export class FillWriter {
       }
       const hasHash = !check || check.end();
       if (hasHash === false) this.#distrust(fill, resolved, body);
-      fill.invalidated ||= !hasHash;
+      if (!hasHash) fill.outdate();
     } catch (error) {
       aborted ??= writer?.abort();
-      this.#withdraw(fill);
+      fill.withdraw();
       body.fail(coded(error, 'ORIGIN_UNREACHABLE'));
       return aborted;
     }
@@ -177,21 +157,21 @@ export class FillWriter {
     // Store at once if many bodies wait. A full backlog would keep further ones out of the store.
     if (run && !this.backlog.isHalfFull) await run;
     // Discard an outdated body only if it fits in memory. Otherwise, readers that have fallen behind need the blob.
-    if (fill.invalidated && body.fitsMemory) {
+    if (fill.isOutdated && body.fitsMemory) {
       stopStoring(new PresageError('CONTENT_FENCED'));
       return aborted;
     }
-    fill.ending = true;
+    fill.receivedAll();
     try {
       // Yield to the clients first, or they would wait for the hash and the index.
       await yieldTurn();
       const content = await writer.finish();
       body.stored(content.content);
       const { status } = response;
-      fill.invalidated ||= model !== undefined && model.bodyId !== bodyIdOf(file, content.content);
+      if (model && model.bodyId !== bodyIdOf(file, content.content)) fill.outdate();
       // Also check the replaced response's tags for a purge. The store tests only those of the new one.
-      fill.invalidated ||= former !== undefined && index.purgedSince(ticket, former.replica.tags);
-      if (fill.invalidated) return content.body ? undefined : void index.release(content.content);
+      if (former && index.purgedSince(ticket, former.replica.tags)) fill.outdate();
+      if (fill.isOutdated) return content.body ? undefined : void index.release(content.content);
       const stored = await index.store(ticket, {
         ...content,
         variant,
@@ -210,7 +190,7 @@ export class FillWriter {
         },
       });
       await this.#limitVariants(resolved.key16);
-      return fill.invalidated ? undefined : stored;
+      return fill.isOutdated ? undefined : stored;
     } catch (error) {
       stopStoring(error);
       return aborted;
@@ -223,9 +203,8 @@ export class FillWriter {
    */
   #distrust(fill: Fill, resolved: Resolved, body: StreamingBody): void {
     const error = new PresageError('ORIGIN_CORRUPT');
-    if (!fill.invalidated) this.notStored(resolved, error);
-    fill.invalidated = true;
-    this.#withdraw(fill);
+    if (!fill.isOutdated) this.notStored(resolved, error);
+    fill.outdate();
     if (!body.fitsMemory) throw error;
   }
 

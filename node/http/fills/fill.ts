@@ -1,4 +1,5 @@
 import type { ReplicationOptions } from '../../../actors/supervision/parts.ts';
+import type { BriefMap } from '../../../protocol/core/brief-map.ts';
 import { coded, type PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import {
@@ -30,64 +31,116 @@ import type { AwaitRun } from './slices/runs.ts';
 import type { StreamingBody } from './streaming-body.ts';
 import type { Waiters } from './waiters.ts';
 
+// A fill goes through its phases in this order, and may skip any but the first:
+//
+//   asking ── goOnLate ──▶ late ── its outcome ──▶ answered ── receivedAll ──▶ complete
+//
+// - `asking`: peers or the origin are asked for a head. After a purge, the request may be sent again, with a new ticket.
+// - `late`: its clients have got a stale response. It goes on to renew that, but may also hang, so no other joins it.
+// - `answered`: it has an outcome. A body may still be arriving, and a request that joins now must check its age.
+// - `complete`: all of a body from the origin is there, and at most remains to be stored.
+//
+// In any phase, a fill may be *outdated*: it still serves its clients, but stores nothing, and takes no further ones.
+
+export type FillPhase = 'asking' | 'late' | 'answered' | 'complete';
+
+export interface FillParts {
+  readonly key16: Key16;
+  readonly ticket: FetchTicket;
+  /** Surrogate keys of the stored response. */
+  readonly tags: readonly string[];
+  readonly isOwnRequest: boolean;
+  readonly waiters: Waiters;
+  readonly lock: Lock<Fill>;
+  readonly pace: Pace | undefined;
+  /** The fills that requests may join, by name. */
+  readonly joinable: BriefMap<string, Fill>;
+  /** Chooses the way through a parent. It is called at most once. */
+  readonly chooseRoute: (() => ParentRoute | undefined) | undefined;
+  run(fill: Fill): Promise<FillOutcome>;
+}
+
 /** One fetch from a peer or the origin, which collapsed requests share. */
 export class Fill {
   readonly key16: Key16;
-  /** Keys under which other requests can find this fill. */
-  names: readonly string[] = [];
+  /** Whether no client has sent the request. */
+  readonly isOwnRequest: boolean;
   readonly waiters: Waiters;
   /** Released with the first fill that has an outcome. Fills that start after a timeout have the lock of the first. */
   readonly lock: Lock<Fill>;
   readonly outcome: Promise<FillOutcome>;
   /** The replica, once it is stored. Never rejects. */
   readonly done: Promise<Replica | undefined>;
-  /** Whether an unsafe request changed the resource during the fill. If so, the response must not be stored. */
-  invalidated = false;
-  /** Whether no client has sent the request. */
-  isOwnRequest = false;
-  /** Whether a client's reply has passed the body on to the prefetcher. */
-  isScanned = false;
-  /** Returns the way through a parent, if the fill may wait for one. */
-  route: () => ParentRoute | undefined = () => undefined;
-  /** Set once `outcome` has resolved. Requests that join later must check the age of the response. */
-  result: FillOutcome | undefined;
-  /** Holders that were passed over for a faster way. */
-  reserve: HedgedPull | undefined;
-  /** Whether the body is complete and only remains to be stored. */
-  ending = false;
-  /** Records which purges were applied before the request. */
-  ticket: FetchTicket;
-  /** Surrogate keys of the stored response, and of the new one once its head has arrived. */
-  tags: readonly string[] = [];
   /** Throttles a replication to its share of the bandwidth, until a client waits for it. */
   readonly pace: Pace | undefined;
   /** Resolves when clients should get the stale response; see `OriginRequest.onLate`. */
   readonly late = Promise.withResolvers<void>();
-  isLate = false;
   readonly #awaited = Promise.withResolvers<void>();
+  readonly #joinable: FillParts['joinable'];
+  /** The names under which requests can find it. */
+  readonly #names: string[] = [];
+  #phase: FillPhase = 'asking';
+  #result: FillOutcome | undefined;
+  #isOutdated = false;
+  #ticket: FetchTicket;
+  #tags: readonly string[];
+  /** A function until the route is chosen. */
+  #route: ParentRoute | FillParts['chooseRoute'];
+  #reserve: HedgedPull | undefined;
 
-  constructor(
-    key16: Key16,
-    ticket: FetchTicket,
-    waiters: Waiters,
-    lock: Lock<Fill>,
-    run: (fill: Fill) => Promise<FillOutcome>,
-    pace: Pace | undefined,
-  ) {
+  constructor({
+    key16,
+    ticket,
+    tags,
+    isOwnRequest,
+    waiters,
+    lock,
+    pace,
+    joinable,
+    chooseRoute,
+    run,
+  }: FillParts) {
     this.key16 = key16;
-    this.ticket = ticket;
+    this.isOwnRequest = isOwnRequest;
     this.waiters = waiters;
     this.lock = lock;
     this.pace = pace && ((bytes) => Promise.race([pace(bytes), this.awaited]));
+    this.#joinable = joinable;
+    this.#ticket = ticket;
+    this.#tags = tags;
+    this.#route = chooseRoute;
     this.outcome = Promise.resolve(this)
       .then(run)
       .catch((error) => ({ kind: 'failed', error: coded(error) }));
-    this.done = this.outcome.then((outcome) => {
-      this.result = outcome;
-      // Keep the lock if this fetch was cancelled, because its waiters may still get the response of another.
-      if (!waiters.signal.aborted) lock.release(this);
-      return 'stored' in outcome ? outcome.stored : undefined;
-    });
+    this.done = this.outcome.then((outcome) => this.#answered(outcome));
+  }
+
+  get phase(): FillPhase {
+    return this.#phase;
+  }
+
+  /** Set once `outcome` has resolved. */
+  get result(): FillOutcome | undefined {
+    return this.#result;
+  }
+
+  get isOutdated(): boolean {
+    return this.#isOutdated;
+  }
+
+  /** Records which purges were applied before the request. */
+  get ticket(): FetchTicket {
+    return this.#ticket;
+  }
+
+  /** Surrogate keys of the stored response, and of the new one once its head has arrived. */
+  get tags(): readonly string[] {
+    return this.#tags;
+  }
+
+  /** Holders that were passed over for a faster way. */
+  get reserve(): HedgedPull | undefined {
+    return this.#reserve;
   }
 
   /** Resolves when a client waits for the response. */
@@ -97,6 +150,68 @@ export class Fill {
 
   hurry(): void {
     this.#awaited.resolve();
+  }
+
+  /** Returns the way through a parent, if the fill may wait for one. */
+  route(): ParentRoute | undefined {
+    if (typeof this.#route === 'function') this.#route = this.#route();
+    return this.#route;
+  }
+
+  skipParents(): void {
+    this.#route = undefined;
+  }
+
+  keepInReserve(holders: HedgedPull): void {
+    this.#reserve = holders;
+  }
+
+  /** Call it before each further request. */
+  askAgain(ticket: FetchTicket): void {
+    this.#ticket = ticket;
+  }
+
+  goOnLate(): void {
+    if (this.#phase === 'asking') this.#phase = 'late';
+    this.waiters.retain();
+    this.withdraw();
+  }
+
+  /** Reports the surrogate keys of a response that will be stored. */
+  receivedHead(tags: readonly string[]): void {
+    this.#tags = [...this.#tags, ...tags];
+  }
+
+  #answered(outcome: FillOutcome): Promise<Replica | undefined> | undefined {
+    this.#result = outcome;
+    // A short body may be complete before its head has been handed over.
+    if (this.#phase !== 'complete') this.#phase = 'answered';
+    // Keep the lock if this fetch was cancelled, because its waiters may still get the response of another.
+    if (!this.waiters.signal.aborted) this.lock.release(this);
+    return 'stored' in outcome ? outcome.stored : undefined;
+  }
+
+  receivedAll(): void {
+    this.#phase = 'complete';
+  }
+
+  /** Keeps the response out of the store, as after a write, or because its body is wrong. */
+  outdate(): void {
+    this.#isOutdated = true;
+    this.withdraw();
+  }
+
+  /** Lets further requests with this name join, unless the fill is outdated. */
+  publish(name: string): void {
+    if (this.#isOutdated) return;
+    this.#names.push(name);
+    this.#joinable.set(name, this);
+  }
+
+  /** Prevents further requests from joining. */
+  withdraw(): void {
+    for (const name of this.#names.splice(0))
+      if (this.#joinable.get(name) === this) this.#joinable.delete(name);
   }
 }
 

@@ -2,7 +2,7 @@ import { BriefMap } from '../../../protocol/core/brief-map.ts';
 import { coded } from '../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
-import type { FetchTicket, Replica } from '../../../protocol/core/replica.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import type { Discarded } from '../../../protocol/replication/parent-messages.ts';
 import { FairQueue, type SlotClaim } from '../../platform/fair-queue.ts';
@@ -18,7 +18,7 @@ import { turnOf } from './background-turn.ts';
 import { Cacheability } from './cacheability.ts';
 import { CommonVariants } from './common-variants.ts';
 import { Evaluator } from './evaluator.ts';
-import { Fill, type FillOutcome, type FillRequest } from './fill.ts';
+import { Fill, type FillOutcome, type FillParts, type FillRequest } from './fill.ts';
 import { isAhead, isOwnRequest } from './fill-request.ts';
 import { Lock } from './lock.ts';
 import { Manifests } from './manifests.ts';
@@ -42,7 +42,7 @@ import { isSuperseded } from './withdrawals.ts';
 // its name: the resource, the variant and any unknown headers. If the response may be stored, they all read it while it
 // arrives. Otherwise only the leader gets it, and the others send their own (`misses/misses.ts`).
 //
-// - `upstream.ts` gets the response, and `evaluator.ts` decides whether it is stored.
+// - `upstream.ts` gets the response, and `verdict.ts` decides whether it is stored. `fill.ts` has the phases.
 // - Vary is unknown until the first response, so a collapsed request may wait for the wrong variant. `outcomes.ts`
 //   checks the response against each request.
 // - A request that arrives after a purge or a change of rules never shares a response that was requested before it.
@@ -62,6 +62,10 @@ export interface Joined {
 
 /** The members of a request that name its fill. */
 type Named = Pick<FillRequest, 'resolved' | 'lines' | 'stored'>;
+
+type Start = Pick<FillParts, 'ticket' | 'run'> & {
+  readonly [Name in 'lock' | 'chooseRoute']?: FillParts[Name] | undefined;
+};
 
 /** The fills in progress. Collapses requests for the same resource and variant. */
 export class Fills {
@@ -192,31 +196,24 @@ export class Fills {
 
   /** With the `lock` of an earlier fill, further requests find the new one only once its head has arrived. */
   #start(request: FillRequest, lock?: Lock<Fill>): Fill {
-    const fill = this.#begin(
-      request,
-      ticketFor(this.#context, request.resolved),
-      (begun) => this.#run(begun, request),
+    const fill = this.#begin(request, {
+      ticket: ticketFor(this.#context, request.resolved),
       lock,
-    );
+      chooseRoute: () => this.#upstream.routeOf(request),
+      run: (begun) => this.#run(begun, request),
+    });
     if (request.staleIfError) void fill.late.promise.then(() => this.#goOn(fill));
     // Choose the route of a slice only on demand. Most are cut from an open response, and need none.
-    fill.route = () => {
-      const route = this.#upstream.routeOf(request);
-      fill.route = () => route;
-      return route;
-    };
     if (!sliceOf(request.resolved.key)) fill.route();
     if (isAhead(request)) this.#context.deps.fetchingAhead?.(fill.key16, fetchedAhead(fill));
     if (!request.replication) fill.hurry();
-    if (!request.uncollapsed && !lock) this.publish(fill, request);
+    if (!request.uncollapsed && !lock) fill.publish(this.nameOf(request));
     return fill;
   }
 
-  /** Lets a late fill renew its response after its clients have got the stale one. It may also hang, so no other joins it. */
+  /** Lets a late fill renew its response after its clients have got the stale one. */
   #goOn(fill: Fill): void {
-    fill.isLate = true;
-    fill.waiters.retain();
-    this.withdraw(fill);
+    fill.goOnLate();
     this.records.overdue(fill.key16, fill.outcome);
     void fill.outcome.then((outcome) => outcome.kind === 'streaming' && outcome.body.hurry());
   }
@@ -229,9 +226,10 @@ export class Fills {
 
   /** Stores the response to a request that was passed on. `cancel` is called if no client needs the rest of it. */
   adopt(request: FillRequest, fetched: Fetched, cancel: () => void): Fill {
-    const fill = this.#begin(request, fetched.ticket, async (begun) =>
-      this.#evaluator.evaluate(begun, request, fetched),
-    );
+    const fill = this.#begin(request, {
+      ticket: fetched.ticket,
+      run: async (begun) => this.#evaluator.evaluate(begun, request, fetched),
+    });
     fill.hurry();
     if (fill.waiters.signal.aborted) cancel();
     else fill.waiters.signal.addEventListener('abort', cancel);
@@ -257,58 +255,39 @@ export class Fills {
   invalidate(key16: Key16): void {
     this.#context.partials.invalidate(key16);
     this.#changedAt[groupOf(key16)] = ++this.#changes;
-    for (const fill of this.#of(key16)) {
-      fill.invalidated = true;
-      this.withdraw(fill);
-    }
+    for (const fill of this.#of(key16)) fill.outdate();
   }
 
   /** Returns a fill of this resource whose complete response is being written to disk, if any. */
   ending(key16: Key16): Fill | undefined {
-    return this.#of(key16).find(({ ending }) => ending);
+    return this.#of(key16).find(({ phase }) => phase === 'complete');
   }
 
   /** Waits until all complete responses are written to disk, so that they survive a restart. */
   async written(): Promise<void> {
     const all = this.#all.values().flat();
-    await Promise.allSettled(all.filter(({ ending }) => ending).map(({ done }) => done));
+    await Promise.allSettled(all.filter(({ phase }) => phase === 'complete').map(({ done }) => done));
   }
 
   #of(key16: Key16): readonly Fill[] {
     return this.#all.get(key16) ?? [];
   }
 
-  /** Lets further requests like this one join a fill. */
-  publish(fill: Fill, request: Named): void {
-    const name = this.nameOf(request);
-    fill.names = [...fill.names, name];
-    this.#running.set(name, fill);
-  }
-
-  /** Prevents further requests from joining a fill. */
-  withdraw(fill: Fill): void {
-    for (const name of fill.names) if (this.#running.get(name) === fill) this.#running.delete(name);
-    fill.names = [];
-  }
-
-  #begin(
-    request: FillRequest,
-    ticket: FetchTicket,
-    run: (fill: Fill) => Promise<FillOutcome>,
-    lock?: Lock<Fill>,
-  ): Fill {
+  #begin(request: FillRequest, { ticket, run, lock, chooseRoute }: Start): Fill {
     const { resolved, requester, replication } = request;
     const { deps, options } = this.#context;
-    const fill: Fill = new Fill(
-      resolved.key16,
+    const fill: Fill = new Fill({
+      key16: resolved.key16,
       ticket,
-      new Waiters(deps.clock, requester, () => this.#placeWithoutClient(fill, request)),
-      lock ?? new Lock(deps.clock, options.collapseTimeoutMs),
+      tags: request.stored?.replica.tags ?? [],
+      isOwnRequest: isOwnRequest(request),
+      waiters: new Waiters(deps.clock, requester, () => this.#placeWithoutClient(fill, request)),
+      lock: lock ?? new Lock(deps.clock, options.collapseTimeoutMs),
+      pace: replication?.pace,
+      joinable: this.#running,
+      chooseRoute,
       run,
-      replication?.pace,
-    );
-    fill.isOwnRequest = isOwnRequest(request);
-    fill.tags = request.stored?.replica.tags ?? [];
+    });
     this.#all.set(fill.key16, [...this.#of(fill.key16), fill]);
     const { shared } = this;
     shared.add(fill.key16, 1);
@@ -318,7 +297,7 @@ export class Fills {
       const others = this.#of(fill.key16).filter((other) => other !== fill);
       if (others.length > 0) this.#all.set(fill.key16, others);
       else this.#all.delete(fill.key16);
-      this.withdraw(fill);
+      fill.withdraw();
       if (replica) this.onStored?.(request, replica);
     });
     return fill;
@@ -326,12 +305,12 @@ export class Fills {
 
   /** Returns a place for a fill to go on without a client, if the next one would profit from its response. */
   #placeWithoutClient(
-    { key16, lock, result, invalidated }: Fill,
+    { key16, lock, result, isOutdated }: Fill,
     request: FillRequest,
   ): SlotClaim | undefined {
     const isOvertaken = lock.isReleased && !result;
     const isFutile =
-      isOvertaken || invalidated || request.uncollapsed || this.cacheability.wasNotReusable(key16);
+      isOvertaken || isOutdated || request.uncollapsed || this.cacheability.wasNotReusable(key16);
     // Abandon a slice with its client: slices are cheap for the origin, and one download leaves several behind.
     if (isFutile || isOwnRequest(request) || sliceOf(request.resolved.key)) return undefined;
     return this.#unattended.take(request.requester.network);
@@ -341,9 +320,8 @@ export class Fills {
     try {
       const obtained = await this.#upstream.obtain(fill, request);
       const { sent = request } = obtained;
-      const late = fill.isLate && obtained.kind === 'fetched' && obtained.fetched;
-      if (late && request.stored && (await isSuperseded(this.#context, request.stored, late)))
-        fill.invalidated = true;
+      const late = fill.phase === 'late' && obtained.kind === 'fetched' && obtained.fetched;
+      if (late && request.stored && (await isSuperseded(this.#context, request.stored, late))) fill.outdate();
       return await this.#evaluator.validate(fill, sent, await this.removed.inPlaceOf(obtained, fill, sent));
     } catch (error) {
       const byParent = coded(error).data.discarded as Discarded | undefined;

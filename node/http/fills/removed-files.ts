@@ -34,7 +34,7 @@ import type { Obtained } from './upstream.ts';
 const SEARCHES: Rate = { perSecond: 20, burst: 500 };
 
 /** The fill or the pass that has got the origin's response. */
-type Asking = Pick<Fill, 'invalidated' | 'awaited'>;
+type Asking = Pick<Fill, 'isOutdated' | 'awaited'>;
 
 /** Serves stored files that the origin has removed (`keepRemoved`). */
 export class RemovedFiles {
@@ -99,7 +99,7 @@ export class RemovedFiles {
       isFile(resolved, this.#context.stored(replica, resolved.site)),
     );
     const held = this.#lookup.select(resolved, lines, files)?.stored;
-    if (fill.invalidated) return undefined;
+    if (fill.isOutdated) return undefined;
     if (!held) return PURPOSES[purpose].collapsing === 'off' ? undefined : this.#fromPeers(fill, request);
     if (!this.#mayKeep(resolved, held)) return undefined;
     const { ticket, requestedAt, receivedAt } = fetched;

@@ -98,9 +98,7 @@ export class Upstream {
     let model: Pick<Replica, 'variant' | 'clientHeaders'> | undefined =
       request.replication && (request.stored?.replica ?? index.get(fill.key16)[0]);
     const hooks: PeerHooks = {
-      onSlowerPeers(holders) {
-        fill.reserve = holders;
-      },
+      onSlowerPeers: (holders) => fill.keepInReserve(holders),
       onOffer(offered) {
         model = offered;
       },
@@ -132,7 +130,7 @@ export class Upstream {
       throw new PresageError('ORIGIN_UNREACHABLE', 'the origin has asked for a pause', { status: 429 });
     if (request.purpose === 'holders' || (request.replication?.isPeersOnly && fill.waiters.abandonIfAlone()))
       throw new PresageError('CONTENT_MISSING', 'no other PoP has sent the file');
-    if (use) fill.ticket = ticketFor(this.#context, request.resolved);
+    if (use) fill.askAgain(ticketFor(this.#context, request.resolved));
     const suspect = [request.stored, found].find((one) => one && (isAudit || !index.isTrusted(one.replica)));
     const sent = likeClientsOf(this.#context, request, model);
     if (!suspect) {
@@ -142,7 +140,7 @@ export class Upstream {
       return sent === request ? obtained : { ...(await obtained), sent };
     }
     // Use no parent, because only the origin itself can verify a suspect replica.
-    fill.route = () => undefined;
+    fill.skipParents();
     const head = async () => this.#send(sent, [], fill, 'HEAD');
     const proven = await this.#auditor.verify(fill, sent, suspect.replica, head);
     return proven
@@ -211,7 +209,7 @@ export class Upstream {
       if (stored) this.#parts.revalidations.observe(stored, fetched);
       if (response.status === 304 && stored) {
         response.body.destroy();
-        const confirmed = fill.invalidated ? undefined : await this.#confirmed(request, stored, fetched);
+        const confirmed = fill.isOutdated ? undefined : await this.#confirmed(request, stored, fetched);
         if (confirmed) return confirmed;
         // The resource was invalidated during revalidation, or the 304 cannot be used. Fetch it unconditionally.
       } else if (repeated < REPEATS_MAX && this.#isPurged(request, fetched)) {
@@ -223,7 +221,7 @@ export class Upstream {
         return { kind: 'fetched', fetched };
       }
       stored = undefined;
-      fill.ticket = ticketFor(this.#context, request.resolved);
+      fill.askAgain(ticketFor(this.#context, request.resolved));
     }
   }
 

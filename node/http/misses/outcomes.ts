@@ -75,6 +75,8 @@ export class Outcomes {
   readonly #cache: Cache;
   readonly #fills: Fills;
   readonly #markers: MarkerKeeper;
+  /** The fills whose body a reply has passed on to the prefetcher. */
+  readonly #scanned = new WeakSet<Fill>();
   readonly #bodyLocks = new WeakMap<Fill, BodyLock>();
 
   constructor(context: EdgeContext, cache: Cache, fills: Fills, markers: MarkerKeeper) {
@@ -93,7 +95,7 @@ export class Outcomes {
   ): Promise<Attempted> {
     const { clock, index } = this.#context.deps;
     const { key, key16, site } = wanted.resolved;
-    const [whole, late] = [joined.fill.ending, joined.fill.result !== undefined];
+    const [whole, late] = [joined.fill.phase === 'complete', joined.fill.result !== undefined];
     const { ordinal } = joined.leader ? joined.fill.ticket : index.begin(key, key16, site.id);
     const found = await taken;
     const { fill, leader } = found ?? joined;
@@ -104,7 +106,7 @@ export class Outcomes {
       mayBeEndless &&
       !this.#fills.records.get(key16).wasReusable &&
       !(await atMost(clock, DOUBT_MS, fill.done)) &&
-      !fill.ending;
+      fill.phase !== 'complete';
     const part = { fill, leader, wanted, whole, late, ordinal };
     const result: Attempted =
       outcome && !isEndless ? await this.#of(miss, part, outcome) : { reason: 'unshared' };
@@ -153,7 +155,7 @@ export class Outcomes {
       ...reply,
       fallback: async (error) => {
         // Withdraw the fill, or the next attempt would get the same head, whose body was at a failed peer.
-        this.#fills.withdraw(joined.fill);
+        joined.fill.withdraw();
         return reply.fallback?.(error);
       },
       personal: joined.leader && !joined.wanted.stripped ? personal : undefined,
@@ -179,10 +181,10 @@ export class Outcomes {
     const retry = { reason: 'unusable-replica', stale } as const;
     if (!stale) {
       // Withdraw the fill, which lasts until the peer's replica is stored, or the next attempt would join it again.
-      if (how === 'peer') this.#fills.withdraw(fill);
+      if (how === 'peer') fill.withdraw();
       // Still serve what the origin has just confirmed for this request, if another response has merely replaced it.
       const isConfirmedForIt = isSelected && joined.leader && how !== 'peer';
-      return isConfirmedForIt && !fill.invalidated && !index.purgedSince(fill.ticket, replica.tags)
+      return isConfirmedForIt && !fill.isOutdated && !index.purgedSince(fill.ticket, replica.tags)
         ? undefined
         : retry;
     }
@@ -256,7 +258,7 @@ export class Outcomes {
         const failure = error === undefined ? undefined : coded(error);
         if (failure && leader && !isOfCache(failure)) return failureReply(failure, pop, why);
         // Withdraw the fill and retry: another client's request has failed, or the bytes are no longer there.
-        this.#fills.withdraw(fill);
+        fill.withdraw();
         return undefined;
       },
       ended: (sent) => retainAfterRange(miss, joined, sent),
@@ -265,8 +267,8 @@ export class Outcomes {
         // Offer the content only once all of it was sent. After a range, the rest may take long to arrive.
         const isRead = !sent || (sent.isComplete && sent.status === status) || sent.bytes === length;
         // Only the first client scans a body. It need not be the leader, which may be a child or may have left.
-        if (!isRead || (fill.isScanned && formatOf(exchange.resolved.path, headers))) return undefined;
-        fill.isScanned = true;
+        if (!isRead || this.#scanned.has(fill)) return undefined;
+        if (formatOf(exchange.resolved.path, headers)) this.#scanned.add(fill);
         const hash = streaming.stored.then((replica) => replica?.content);
         return { headers, hash, read: () => bytesOf(body.read()) };
       },
@@ -293,7 +295,7 @@ export class Outcomes {
       fill.ticket.ordinal < ordinal && this.#context.deps.index.purgedSince(fill.ticket, fill.tags);
     const isExpired = now - streaming.bornAt >= streaming.lifetimeMs;
     if (isPurged || !streaming.body.joinable || isExpired) {
-      this.#fills.withdraw(fill);
+      fill.withdraw();
       // Fetch alone if the response expired in transit: so would the next, and waiters would be served one by one.
       return isExpired && !late ? 'unshared' : 'unrelated';
     }
@@ -315,7 +317,7 @@ export class Outcomes {
       : lock.join({ isCacheable: true, signal: permit.signal }));
     permit.signal.throwIfAborted();
     if (!first) return { reason: 'slow-body', lock: isPersonal ? undefined : lock };
-    if (first !== fill) this.#fills.withdraw(fill);
+    if (first !== fill) fill.withdraw();
     return first === 'broken' ? { reason: 'unrelated' } : first;
   }
 

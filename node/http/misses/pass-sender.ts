@@ -205,7 +205,7 @@ export class PassSender {
   async #kept(miss: Miss, fetched: Fetched): Promise<Reply | undefined> {
     const { cache, fills } = this.#parts;
     const wanted = fillFor('client', sharedRequest(this.#context, miss.exchange));
-    const asking = { invalidated: false, awaited: Promise.resolve() };
+    const asking = { isOutdated: false, awaited: Promise.resolve() };
     const kept = await fills.removed.inPlaceOf({ kind: 'fetched', fetched }, asking, wanted);
     if (kept.kind !== 'stored') return undefined;
     const source = { why: miss.why, ...OBTAINED[kept.how] };

@@ -286,7 +286,7 @@ export class Slicer {
     const owner = isClient ? requester.signal : undefined;
     const mayPause = this.#paused.policyFor(file, request, fetched.response);
     const tags = surrogateKeysOf(fetched.response.headers);
-    const isOutdated = () => fill.invalidated || deps.index.purgedSince(fetched.ticket, tags);
+    const isOutdated = () => fill.isOutdated || deps.index.purgedSince(fetched.ticket, tags);
     const download = new Download(
       fetched,
       Math.max(start, range.start),
