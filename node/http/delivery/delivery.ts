@@ -197,7 +197,13 @@ export class Delivery {
   ): Promise<void> {
     const { clock, uplink } = this.#deps;
     for (let at = 0; at < piece.length && !response.destroyed; ) {
-      const most = Math.min(isPaced ? uplink.partBytes : piece.length, limits?.partBytes ?? piece.length);
+      // A write has one deadline, so a longer one would cut a slow client. An extent reports its progress.
+      const inOneWrite = piece instanceof Extent ? piece.length : PIECE_BYTES;
+      const most = Math.min(
+        inOneWrite,
+        isPaced ? uplink.partBytes : inOneWrite,
+        limits?.partBytes ?? inOneWrite,
+      );
       const part = at === 0 && most >= piece.length ? piece : piece.subarray(at, at + most);
       at += part.length;
       const slowMs = limits?.book(part.length, clock.monotonic()) ?? 0;
