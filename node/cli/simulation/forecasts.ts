@@ -9,16 +9,16 @@ import type { Summary, SummaryResource } from '../../../protocol/demand/summary.
 export const HORIZON_S = 7_200;
 /**
  * The models take as long for one resource as the replay takes for dozens of requests. So each request pays for this
- * share of a resource, and the resources with the most news come first.
+ * share of a resource, and the resources with the most news come first. A resource without news may still have a daily peak
+ * ahead, so each request pays the same share again for those that were requested at this time yesterday.
  */
 const FORECASTS_PER_REQUEST = 1 / 64;
 /**
- * A resource without news may still have a daily peak ahead. Each request pays the same share again for those that were
- * requested at this time yesterday. That only bounds the time of a long replay, but it would starve a short one: a file with
- * 40 requests a day earns less than one forecast a day, and would miss peaks that the daemon foresees. So each replay starts
- * with this credit. It is a budget, and no parameter of a model: it takes as long as the forecasts that 32,000 requests pay for.
+ * That share only bounds the time of a long replay, but it would starve a short one: a file with 40 requests a day earns less
+ * than one forecast a day, whereas the daemon forecasts it in every epoch. So both kinds start with this credit. It is a
+ * budget, and no parameter of a model: it takes as long as the forecasts that 32,000 requests pay for.
  */
-const FREE_QUIET_FORECASTS = 500;
+const FREE_FORECASTS = 500;
 const DAY_S = 86_400;
 /** Number of rounds that share the priors of short series. */
 const PROFILE_ROUNDS = 24;
@@ -54,8 +54,8 @@ export class Forecasts {
   /** The requests for resources with a series in the windows of the last day, oldest first. */
   readonly #past: { readonly to: number; readonly requests: ReadonlyMap<Key16, number> }[] = [];
   #from: number;
-  #credit = 0;
-  #quietCredit = FREE_QUIET_FORECASTS;
+  #credit = FREE_FORECASTS;
+  #quietCredit = FREE_FORECASTS;
 
   constructor(pops: number, start: number, intervalS: number) {
     this.#outlook = new Outlook(HISTORY_BYTES, 1_000 * PROFILE_ROUNDS * intervalS);

@@ -46,12 +46,12 @@ const CASES: Readonly<Record<string, Case>> = {
   'repeated builds': {
     load: repeatedBuilds,
     storage: 0.3,
-    max: { waiting: 0.41, origin: 0.96, unused: 0.08 },
+    max: { waiting: 0.41, origin: 1.01, unused: 0.12 },
   },
   'a crowd that moves between regions': {
     load: () => traceOf(movingCrowd({ seed: 1, rate: 30, seconds: 300, warmUp: 0 }).requests),
     storage: 0.1,
-    max: { waiting: 0.85, origin: 1.06, unused: 0.09 },
+    max: { waiting: 0.87, origin: 1.08, unused: 0.105 },
   },
   'a crawler among readers': {
     load: () => spread(FLEETING_LOADS['sweep-among-readers'](1, 0.25), POPS),
