@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
 import { commonVariant, type Replica } from '../../../protocol/core/replica.ts';
-import { sliceOf } from '../../../protocol/core/slices.ts';
+import { HEAD_STATUS, sliceOf } from '../../../protocol/core/slices.ts';
 import { areStorable } from '../../../protocol/core/wire/http-metadata.ts';
 import { statedDigest, verdictOn } from '../../../protocol/replication/provenance/comparison.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -154,6 +154,8 @@ export class Auditor {
       return metrics.count('audits_total', { signer, verdict: 'refused' });
     // Record no verdict if the origin has removed the file, because there is nothing to compare with.
     if (outcome.kind === 'stored' && outcome.how === 'removed') return;
+    // A head has no body to compare with a file in one piece, which has replaced it.
+    if (original?.variant === variant && original.status === 200 && suspect.status === HEAD_STATUS) return;
     const verdict = original ? verdictOn(suspect, original) : 'different';
     cluster?.audits?.record(suspect, verdict);
     metrics.count('audits_total', { signer, verdict });
