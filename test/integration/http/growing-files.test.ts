@@ -125,7 +125,7 @@ describe('A file that grows', () => {
   });
 
   it('is served as stored while the origin fails', async () => {
-    await begin();
+    await begin({ options: { staleIfErrorSeconds: 3600 } });
     await store(1_000);
     origin.refuse = () => [503];
     await expectRange(0, 1_000, '0-5000');

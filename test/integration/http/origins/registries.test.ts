@@ -118,7 +118,7 @@ it.each(['GET', 'HEAD'])(
         ...args,
       ),
     );
-    const edge = await edgeFor(`origin = "${origin.url}"\nclientAddress = false`);
+    const edge = await edgeFor(`origin = "${origin.url}"\nclientAddress = false\nstaleIfError = "1h"`);
     await edge.get('/');
     await edge.edge.fills.written();
     edge.demand.push(61_000);
