@@ -39,7 +39,7 @@ export const MARKS: Readonly<Record<string, Mark>> = {
   'slice from the origin': fetched(
     ({ status, length, headers }) => status === 206 && length === MIB && 'if-range' in headers,
   ),
-  'pull from a peer': counted('transfers_received'),
+  'pull from a peer': ({ pulledBytes }) => pulledBytes.some((bytes) => bytes > MIB),
   'through a parent': counted('shielded_requests_total answered'),
   'continued after a break': ({ fetches, exchanges }) =>
     fetches.some(

@@ -198,7 +198,7 @@ class Simulation implements Stage {
           credentials,
           config,
           clock,
-          network,
+          network: pops > 1 ? network : undefined,
           origin: serversByUrl({ [SERVERS.own]: own, [SERVERS.second]: second }),
           work,
           random: draws.apart().random,

@@ -68,7 +68,8 @@ export interface SimulatedPopOptions {
   readonly credentials: Credentials;
   readonly config: Config;
   readonly clock: VirtualClock;
-  readonly network: SimulatedNetwork;
+  /** A standalone PoP has none. */
+  readonly network: SimulatedNetwork | undefined;
   readonly origin: Servers;
   /** By default, each PoP has its own. */
   readonly authority?: VirtualAuthority;
@@ -251,6 +252,7 @@ export class SimulatedPop {
         openOrigin: origins.openApart,
         countries: undefined,
         connect: async (known, operator) => {
+          if (!network) return undefined;
           const made = network.join(index, this.certificate, life, {
             known,
             membership: this.identity.membership!,
@@ -320,7 +322,7 @@ export class SimulatedPop {
     this.#life.end();
     this.#io?.end();
     this.#pop = undefined;
-    this.#options.network.leave(this.id, silently);
+    this.#options.network?.leave(this.id, silently);
   }
 }
 

@@ -84,6 +84,8 @@ function ofReadingAhead(evidence: Evidence, target: Target): Finding | undefined
   // A version that the origin has failed to continue is stored in one piece, and so is a date within its second.
   if (revisionsOf(evidence.history, target.path).length > 1) return undefined;
   for (const { offset, bytes, end, pop } of forClients(evidence, target)) {
+    // Each further client may have the first missing slice fetched, as a test of the version.
+    let tests = exchanges.filter(({ start }) => start <= end).length - 1;
     const isNear = (at: number) => (exchange: Exchange) => {
       const { start, progress, visit, head, read } = exchange;
       const first = head?.status === 200 ? 0 : (read.range?.start ?? 0);
@@ -93,7 +95,7 @@ function ofReadingAhead(evidence: Evidence, target: Target): Finding | undefined
       return start <= end && first - MIB <= at && at <= reach;
     };
     for (let at = offset + MIB; at < offset + bytes; at += MIB)
-      if (!exchanges.some(isNear(at)))
+      if (!exchanges.some(isNear(at)) && tests-- <= 0)
         return {
           what: 'the origin sends far ahead of all clients',
           detail: `at ${inMib(at)}`,

@@ -62,15 +62,16 @@ function connectionMs(evidence: Evidence, exchange: Exchange, connections: numbe
     const { file, person, headers, fault, bytes, start, end } = fetch;
     const isPassed = person !== 'guest' || headers.cookie !== undefined || headers['x-device'] !== undefined;
     const waitMs = Math.min(end, exchange.end) - Math.max(start, exchange.start);
-    const givesWay =
-      evidence.isSliced(file) && !isPassed && !fault && !evidence.lacks(fetch, 'memory', 'spare memory');
+    // An origin times out because the PoP has not read, so that excuses nothing.
+    const isHealthy = (fault ?? 'timeout') === 'timeout' && !evidence.lacks(fetch, 'memory', 'spare memory');
+    const givesWay = evidence.isSliced(file) && !isPassed && isHealthy;
     return (
       4 * Math.max(...originMs) +
       (givesWay ? Math.min(waitMs, thinkMs + bytes / originBytesPerMs + PAUSE_MS) : waitMs)
     );
   });
-  // One network gets at most half of the connections.
-  return busyMs / (connections / 2);
+  // One network gets at most half of the connections, and paused downloads may keep a quarter.
+  return busyMs / (connections / 4);
 }
 
 const networkOf = (address: string): string => address.replace(/\.\d+$/, '');

@@ -93,6 +93,17 @@ it('Catalogue does not keep the buffer from which a small body was cut', () => {
   expect([held, held?.buffer.byteLength]).toEqual([body, 11]);
 });
 
+it('Catalogue lets no response replace a valid one that was requested later', () => {
+  const { catalogue, purges, fetch } = bound(new Fixture());
+  const begin = () => catalogue.begin(page.key, page.key16, page.site);
+  const [slow, later] = [begin(), fetch(page, 'new')!];
+  const old = { ...later, headers: [], content: hashOf('old') };
+  expect(catalogue.store(slow, old, at(2_000))).toBeUndefined();
+  expect(catalogue.get(page.key16).map(({ content }) => content)).toEqual([hashOf('new')]);
+  purgeAt(purges, url(page.key));
+  expect(catalogue.store(begin(), old, at(3_000))?.replica?.content).toBe(hashOf('old'));
+});
+
 it('CatalogueExchange sweeps once for the purges that arrive while its budget is spent', () => {
   const { catalogue, purges, fetch } = bound(new Fixture());
   for (let i = 0; i < 100; i += 1) fetch(resource(`a/${i}`), 'x');
