@@ -1,8 +1,8 @@
 import type { Resolved } from '../admission/request.ts';
+import { isSegment } from '../proxy/endless.ts';
 import { isTransformable } from '../semantics/codings.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
 import { hasStrongValidator } from '../semantics/validators.ts';
-import { isSegment } from './endless.ts';
 import type { Streaming } from './fill.ts';
 
 /**

@@ -11,11 +11,11 @@ import {
   storedFields,
 } from '../cache/stored-response.ts';
 import { bodiless } from '../messages/messages.ts';
+import { endOf } from '../proxy/endless.ts';
 import { bornAtOf } from '../semantics/cache-policy.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { variantFor } from '../semantics/variants.ts';
 import { turnOf } from './background-turn.ts';
-import { endOf } from './endless.ts';
 import type { FillRequest, Streaming, Uncacheable } from './fill.ts';
 import { requiredStatusOf } from './fill-request.ts';
 import { renewsSession } from './sessions.ts';

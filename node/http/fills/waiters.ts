@@ -3,7 +3,7 @@ import type { SlotClaim } from '../../platform/fair-queue.ts';
 import { ABANDONED, type Requester } from '../admission/quotas.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';
 import type { Attendance } from '../messages/origin-call.ts';
-import type { End } from './endless.ts';
+import type { End } from '../proxy/endless.ts';
 import { EAGER_BYTES_MAX, type StreamingBody, WINDOW_BYTES } from './streaming-body.ts';
 
 /** Time for a small body to arrive after its last client has left, real ms. Cancelling it costs a connection. */

@@ -4,12 +4,12 @@ import type { EdgeContext } from '../cache/context.ts';
 import type { BodySource, Reply, Sent } from '../cache/reply.ts';
 import type { Source } from '../cache/source.ts';
 import type { Fetched } from '../cache/stored-response.ts';
-import { detectingEndless } from '../fills/endless.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';
 import { bodiless } from '../messages/messages.ts';
 import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
 import { hasEvents } from '../semantics/media-types.ts';
 import { withRuledVary } from '../semantics/variants.ts';
+import { detectingEndless } from './endless.ts';
 import { Upload } from './request-body.ts';
 
 /** The part of the context that a passed response needs. Each HTTP thread has its own. */
