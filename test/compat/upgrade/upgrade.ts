@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { CHECKOUT } from './cluster.ts';
+import { largeFiles } from './large-files.ts';
 import { personalPages } from './leaks.ts';
 import { leftBehind } from './left-behind.ts';
 import { startOrigin } from './load.ts';
@@ -20,7 +21,7 @@ Upgrades five PoPs from COMMIT [${LATEST.slice(0, 8)}] to this checkout, one at 
 that personal pages which COMMIT has stored are not served afterwards. For a commit before ${FIRST_COMPATIBLE}, checks that the
 cluster reports a PoP of it instead. Needs Linux, git, tar and the npm registry.
 
-  --short  Upgrades three PoPs, and leaves out the personal pages`;
+  --short  Upgrades three PoPs, and leaves out the personal pages and the large files`;
 
 const execute = promisify(execFile);
 const git = (...args: string[]) => execute('git', args, { cwd: CHECKOUT });
@@ -63,6 +64,7 @@ const isCompatible =
 const origin = await startOrigin();
 try {
   if (isCompatible && !isShort) await personalPages(old, mkdtempSync(join(directory, 'personal-')), report);
+  if (commit === LATEST && !isShort) await largeFiles(old, mkdtempSync(join(directory, 'large-')), report);
   if (isCompatible) await rollingUpgrade(old, directory, origin, report, isShort ? 3 : 5);
   else await leftBehind(old, directory, origin, report);
 } catch (error) {
