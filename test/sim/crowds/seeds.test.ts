@@ -1,0 +1,38 @@
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import { drawPlot } from './draw/draw.ts';
+import { MARKS, marksOf } from './marks.ts';
+import { judge } from './oracles/judge.ts';
+import { simulate } from './simulation.ts';
+
+/** Each has failed without a fix of the product. */
+const FAULT_SEEDS = [8, 10, 43, 51, 82, 83, 95, 115, 136, 152, 302];
+/** They reach the other marks. After a change of `draw/`, choose them again by what `npm run sim` reports. */
+const MARK_SEEDS = [342, 371, 372, 379, 385, 388, 390, 398, 408, 962, 1_172];
+
+it('no oracle objects to the pinned seeds, which reach every way of a body and every wait', async () => {
+  const missed = new Set(Object.keys(MARKS));
+  for (const seed of [...FAULT_SEEDS, ...MARK_SEEDS]) {
+    const history = await simulate(drawPlot(seed));
+    const violations = judge(history).map(({ what }) => what);
+    expect(violations, `npm run sim -- --world crowds --seeds 1 --from ${seed}`).toEqual([]);
+    for (const mark of marksOf(history)) missed.delete(mark);
+  }
+  expect([...missed]).toEqual([]);
+});
+
+it.each([1, 3])('a seed gives the same history twice, with %i PoPs', async (pops) => {
+  const first = await simulate(drawPlot(398, pops));
+  expect(first.fetches.length).toBeGreaterThan(0);
+  expect(await simulate(drawPlot(398, pops))).toEqual(first);
+});
+
+it('the oracles share no code with the product', () => {
+  const own = ['editions.ts', 'history.ts', 'plot.ts'];
+  const oracles = readdirSync(join(import.meta.dirname, 'oracles')).map((name) => join('oracles', name));
+  for (const file of [...own, ...oracles]) {
+    const imported = readFileSync(join(import.meta.dirname, file), 'utf8').matchAll(/ from '(\.[^']+)'/g);
+    for (const [, path = ''] of imported) expect([...own, ...oracles]).toContain(join(file, '..', path));
+  }
+});
