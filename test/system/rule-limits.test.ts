@@ -97,17 +97,17 @@ describe('The limits of rules on HTTP threads', () => {
     await until('a free place', isFree, 20_000);
   });
 
-  it.each([
-    ['in slices', {}, undefined],
-    ['from a range on', {}, `bytes=${MIB + 7}-${64 * MIB + 7}`],
-    ['in one piece', { 'accept-ranges': undefined }, undefined],
-  ])('take a file %s from the origin at full speed for a slowed client', async (name, fields, range) => {
-    const path = `/${name.replaceAll(' ', '-')}`;
-    origin.put(path, Buffer.alloc(66 * MIB));
-    origin.fields = fields;
-    const response = await begin(path, newClient(), range);
-    const isSent = () => origin.sent.some((one) => one.path === path && one.end - one.start >= 63 * MIB);
-    await until('the end of the response', isSent, 20_000);
+  it('fetch slices at the pace of a slowed client, and a file in one piece at full speed', async () => {
+    const sentOf = (path: string) =>
+      origin.sent.reduce((sum, one) => sum + (one.path === path ? one.end - one.start : 0), 0);
+    for (const path of ['/sliced', '/range', '/whole']) origin.put(path, Buffer.alloc(66 * MIB));
+    await begin('/sliced', newClient());
+    await begin('/range', newClient(), `bytes=${MIB + 7}-${64 * MIB + 7}`);
+    origin.fields = { 'accept-ranges': undefined };
+    const response = await begin('/whole', newClient());
+    await until('the end of the response', () => sentOf('/whole') === 66 * MIB);
     expect(response.complete).toBe(false);
+    // The buffers of the kernel take some more than the PoP has read.
+    expect(Math.max(sentOf('/sliced'), sentOf('/range'))).toBeLessThan(24 * MIB);
   });
 });
