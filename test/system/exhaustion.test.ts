@@ -113,7 +113,7 @@ describe.runIf(hasLoopbackNetwork()).each([
       const socket = connect({ host: '127.0.0.1', port, localAddress: `127.1.${number}.1` });
       onTestFinished(() => void socket.destroy());
       socket.write(`GET /events/other${number} HTTP/1.1\r\nHost: a\r\n\r\n`);
-      expect(String(await once(socket, 'data'))).toContain('HTTP/1.1 200');
+      expect(String(await once(socket, 'data')), pop.log()).toContain('HTTP/1.1 200');
     }
     expect(pop.log()).not.toContain('EMFILE');
   });

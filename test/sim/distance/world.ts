@@ -288,6 +288,8 @@ export class DistantCluster {
     if (origin.state === 'down' || origin.cutOff.includes(pop)) return 'reset';
     if (!origin.admits(headers, pop)) return { status: 404 };
     const page = origin.pages.get(target);
+    // A path that names no size has no body here.
+    if (!page && !/~\d/.test(target)) return 'reset';
     const whole =
       origin.state === 'failing'
         ? Buffer.alloc(0)
