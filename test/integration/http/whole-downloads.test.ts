@@ -19,6 +19,8 @@ const clock = {
   ...realClock,
   after: (ms: number, run: () => void) => realClock.after(ms < 400 || ms === 2_500 ? ms : ms / 100, run),
 };
+/** One client waits while another reads, so its timeout is a real minute under that clock. */
+const FEW_CONNECTIONS = { originConnections: 4, clientTimeoutMs: 6_000_000 };
 
 let origin: FileOrigin;
 let under: EdgeUnderTest;
@@ -125,7 +127,7 @@ describe.runIf(hasLoopbackNetwork())('The response to a client’s own request',
   });
 
   it('gives up its connection during a pause if too many do not', async () => {
-    await begin({ options: { originConnections: 4 } });
+    await begin({ options: FEW_CONNECTIONS });
     origin.put('/other', FILM);
     const responses = [open('0-'), open('0-', {}, '/other')];
     await Promise.all(responses).then(pause);
@@ -139,7 +141,7 @@ describe.runIf(hasLoopbackNetwork())('The response to a client’s own request',
     origin.fields = { 'cache-control': undefined };
     const url = await origin.listen();
     const site = siteOf('spotChecks = false\nlifetime = "1h"', url);
-    under = await startEdge({ origin: url, site, deps: { clock }, options: { originConnections: 4 } });
+    under = await startEdge({ origin: url, site, deps: { clock }, options: FEW_CONNECTIONS });
   }
 
   it('keeps its connection if its link may expire', async () => {
@@ -174,12 +176,11 @@ describe.runIf(hasLoopbackNetwork())('A download of a partly stored file', () =>
     // The request that reads ahead overtakes the one for which the viewer waits.
     const overtaken = Promise.withResolvers<void>();
     origin.onRequest = () => (origin.requests.length === 1 ? overtaken.promise : overtaken.resolve());
-    let isBusy = false;
+    let admitted = origin.sent.length;
     origin.delayMs = 20;
     origin.refuse = () => {
-      if (isBusy) return [status];
-      isBusy = true;
-      void elapse(origin.delayMs, 'slowness').then(() => (isBusy = false));
+      if (admitted > origin.sent.length) return [status];
+      admitted += 1;
       return undefined;
     };
     await expectBody(open(`${5 * MIB}-`), FILM.subarray(5 * MIB));
