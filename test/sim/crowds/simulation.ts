@@ -17,8 +17,8 @@ import { HOST, PAGES, type Plot, pathOf, SERVERS, type Step, siteTableOf } from 
 import { playVisit, type Stage } from './visitor.ts';
 
 const EPOCH_MS = 30_000;
-/** Time after which a request counts as stuck, ms. */
-const STUCK_MS = 3_600_000;
+/** Time after which a request counts as stuck, ms. The slowest client needs hours for several files. */
+const STUCK_MS = 12 * 3_600_000;
 /** Time in which all that clients have left behind must end, ms. */
 const REST_MS = 200_000;
 /** The protocols between PoPs that carry bodies. */

@@ -12,6 +12,8 @@ const AHEAD_BYTES = 8 * MIB;
 const PARENT_WINDOW_BYTES = 8 * MIB;
 /** What is lost on the way when a PoP closes a response: a socket's window, and a part of a slice. */
 const IN_FLIGHT_BYTES = 2 * MIB;
+/** What a PoP discards of an open response to save a request, if it already has those slices. */
+const SKIPPED_BYTES = 2 * MIB;
 /** The slices at both ends of a range, of which the client has wanted only a part. */
 const EDGE_BYTES = 2 * MIB + 32 * KIB;
 /** Heads, manifests and signatures that PoPs exchange for a request and for a MiB. */
@@ -128,6 +130,7 @@ function isKept(evidence: Evidence, target: Target): boolean {
   const lifetimeMs = evidence.lifetimeMsOf(file);
   return (
     lifetimeMs !== undefined &&
+    lifetimeMs > evidence.setup.thinkMs &&
     (file.validator !== 'none' || lifetimeMs > 600_000) &&
     !(file.isChunked && lifetimeMs < 600_000) &&
     file.audience === 'public' &&
@@ -163,11 +166,13 @@ function repeatedBytes(fetches: readonly Fetch[]): number {
 /** A response that is closed loses what is in flight, and the range of a client is passed on before its slices are fetched. */
 function repeatableBytes(fetches: readonly Fetch[]): number {
   return (
-    sum(fetches, ({ status, offset, bytes, length, edition }) => {
+    sum(fetches, ({ status, offset, bytes, length, edition, fault }) => {
+      // The reader of a response that has stalled continues it by itself, although others may have stored the rest.
+      if (fault === 'stall') return length - bytes + IN_FLIGHT_BYTES;
       const isSlice =
         offset % MIB <= 32 * KIB && ((offset + length) % MIB === 0 || offset + length === edition?.size);
       const ofRange = status === 206 && !(isSlice && length <= MIB && length > 64 * KIB) ? EDGE_BYTES : 0;
-      return Math.min(bytes, ofRange + (bytes < length ? IN_FLIGHT_BYTES : 0));
+      return Math.min(bytes, ofRange + (bytes < length ? IN_FLIGHT_BYTES + SKIPPED_BYTES : 0));
     }) + MIB
   );
 }

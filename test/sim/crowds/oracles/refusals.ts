@@ -36,7 +36,9 @@ function mayRefuse(evidence: Evidence, exchange: Exchange, status: number): bool
         !editionFor(setup, exchange, revision, visit.person),
     );
   if (status === 429 && isAboveLimit(evidence, exchange)) return true;
-  if ((status === 429 || status >= 503) && hasWaitedTooLong(evidence, exchange)) return true;
+  // A PoP that has waited in vain for its parent tries the origin, and reports that failure.
+  const least = visit.pop === setup.cutOff ? 502 : 503;
+  if ((status === 429 || status >= least) && hasWaitedTooLong(evidence, exchange)) return true;
   return status >= 500 && (hasOriginFailed(evidence, exchange) || isCutOff(evidence, exchange));
 }
 
