@@ -211,7 +211,7 @@ export class OpenBlobs implements Blobs {
     return (await this.#store(own)).hash;
   }
 
-  create({ size, encrypted }: StoreOptions = {}, follower?: Follower): BlobWriter {
+  create({ size, encrypted }: StoreOptions = { encrypted: false }, follower?: Follower): BlobWriter {
     const disk = {
       maxObjectBytes: this.#world.maxObjectBytes,
       opened: (change: number) => {
