@@ -31,7 +31,7 @@ interface EvaluatorParts {
   nameOf(request: Pick<FillRequest, 'resolved' | 'lines' | 'stored'>): string;
 }
 
-/** Carries out the verdict on the response to a fill (`verdict.ts`): begins to store it, and records what it has shown. */
+/** Stores or passes on the response to a fill, as `verdict.ts` decides, and remembers whether its URL is cacheable. */
 export class Evaluator {
   readonly #context: EdgeContext;
   readonly #fills: EvaluatorParts;
@@ -110,8 +110,9 @@ export class Evaluator {
     const { slicer, cacheability } = this.#fills;
     const { response } = fetched;
     const { resolved, isBackground } = request;
+    const file = slicer.fileOf(request, response);
     const verdict = verdictOn(this.#context, request, fetched, {
-      file: slicer.fileOf(request, response),
+      file,
       wasEndless: cacheability.whyUncacheable(resolved.key16) === 'event-stream',
       wasNotReusable: cacheability.wasNotReusable(resolved.key16),
     });
@@ -125,7 +126,10 @@ export class Evaluator {
     }
     // Remember the refusal: the origin wants credentials, which no background request has.
     if (isBackground && (response.status === 401 || response.status === 403)) cacheability.refused(resolved);
-    if (verdict.kind === 'unstorable') return this.#pass(request, fetched, verdict);
+    if (verdict.kind === 'unstorable') {
+      if (verdict.shows === 'unshareable') this.#notReusable(request, file ? 200 : response.status);
+      return this.#pass(request, fetched, verdict);
+    }
     const why = this.#whyNoRoom(request, fetched, verdict);
     return why
       ? this.#pass(request, fetched, { why, shows: 'reason' })
@@ -137,7 +141,6 @@ export class Evaluator {
     const { cacheability } = this.#fills;
     if (shows !== 'nothing')
       cacheability.explain(request.resolved.key16, shows === 'distress' ? undefined : why);
-    if (shows === 'unshareable') this.#notReusable(request, verdict.status ?? fetched.response.status);
     if (fault) this.#writer.notStored(request.resolved, new PresageError('ORIGIN_PROTOCOL', fault));
     return { kind: 'uncacheable', why, isStorable, ...fetched };
   }

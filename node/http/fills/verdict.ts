@@ -26,7 +26,7 @@ import { headFields } from './slices/slicer.ts';
 /** Fields without which a head cannot name its slices. */
 const VERSION_FIELDS = new Set(['etag', 'last-modified', 'content-encoding', 'vary']);
 
-/** What is known beside the request and its response. */
+/** The facts that a verdict needs besides the request and its response. */
 export interface Known {
   /** Set if a head is stored in place of the response. */
   readonly file: SlicedFile | undefined;
@@ -59,13 +59,12 @@ export interface Unstorable {
   readonly kind: 'unstorable';
   readonly why: Uncacheable;
   /**
-   * What it shows of its URL.
-   * - `distress`: only that an earlier reason is out of date.
-   * - `reason`: why this response is not stored.
-   * - `unshareable`: also that further requests should not wait for each other. `status` is then that of the whole file.
+   * What the PoP should remember about the URL.
+   * - `distress`: it forgets why the last response was not stored.
+   * - `reason`: it remembers `why`.
+   * - `unshareable`: it also stops collapsing the requests for the URL.
    */
   readonly shows: 'nothing' | 'distress' | 'reason' | 'unshareable';
-  readonly status?: number;
   /** See `Source.isStorable`. */
   readonly isStorable?: boolean;
   /** A mistake of the origin, for the log. */
@@ -112,11 +111,11 @@ function verdictOnHeaders(
   const isFramed = response.framed || bodiless(status);
   const why =
     policy.refusal ?? (!isFramed ? 'framing' : length > context.options.maxObjectBytes ? 'size' : undefined);
-  if (why) return { ...unstorable(why, 'unshareable'), status };
+  if (why) return unstorable(why, 'unshareable');
   // Do not store a parent's response without a lifetime, which could never be verified.
   // An audit must not repeat a request that may work only once, and a 304 would confirm a forged body.
   if (parent && policy.lifetimeMs === 0 && !request.isBackground && !sliceOf(resolved.key))
-    return { ...unstorable('freshness', 'unshareable'), status, isStorable: true };
+    return { ...unstorable('freshness', 'unshareable'), isStorable: true };
   const end = endOf(resolved, response, policy);
   if (end === 'doubtful' && wasEndless && known.wasNotReusable) return unstorable('event-stream', 'reason');
   if (file && policy.omit.some((name) => VERSION_FIELDS.has(name))) return unstorable('private', 'reason');
@@ -126,7 +125,7 @@ function verdictOnHeaders(
   const tags = surrogateKeysOf(headers);
   if (!tagsFit(tags)) {
     const fault = `its surrogate keys have more than ${TAGS_LENGTH_MAX} characters`;
-    return { ...unstorable('size', 'unshareable'), status, fault };
+    return { ...unstorable('size', 'unshareable'), fault };
   }
   const variant = request.crossed?.variant ?? variantFor(request.lines, { status, headers });
   return {

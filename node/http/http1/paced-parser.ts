@@ -11,7 +11,7 @@ const HEADS_MAX = 16;
 /** The end of a head. A body that contains it only arrives in smaller pieces. */
 const HEAD_END = Buffer.from('\n\r\n');
 
-/** What Node's server adds to a socket. It does not document them. */
+/** The undocumented properties that Node's server adds to a socket. */
 interface ParsedSocket extends Socket {
   /** Null after an upgrade. */
   readonly parser?: object | null;
@@ -54,7 +54,7 @@ export function connectPaced(server: Server, socket: ParsedSocket): (bytes: Buff
   };
   // A further listener also stops the parser from reading the socket directly.
   socket.on('data', received).off('data', parse);
-  // The parser copies what it keeps, so only bytes that must wait go through the stream. A second copy would slow uploads.
+  // Parse a read in place, because a copy would slow uploads. Only bytes that must wait are copied into the stream.
   const arrived = (inbox: Buffer, length: number): void => {
     const bytes = inbox.subarray(0, length);
     if (socket.readableLength === 0) received(bytes);

@@ -21,10 +21,8 @@ export function feed(server: Server, socket: Socket, bytes: Buffer): void {
   const [method = ''] = bytes.toString('latin1', 0, 16).split(' ', 1);
   const isRenamed = PURGE_METHODS.has(method);
   if (isRenamed) renamed.set(socket, method);
-  connectPaced(
-    server,
-    socket,
-  )(isRenamed ? Buffer.concat([Buffer.from('PURGE'), bytes.subarray(method.length)]) : bytes);
+  const parse = connectPaced(server, socket);
+  parse(isRenamed ? Buffer.concat([Buffer.from('PURGE'), bytes.subarray(method.length)]) : bytes);
 }
 
 /** Also ends the connection after a purge, because the parser could not read a `BAN` that follows. */

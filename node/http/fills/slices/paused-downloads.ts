@@ -18,9 +18,9 @@ import type { FillRequest } from '../fill.ts';
 // (`origin.paused`). Any further one is closed, and continues with a request for each slice.
 //
 // That would end a link that works only once. So a file without a lifetime from the origin is first *probed* with a request
-// for one byte. If even the probe finds no connection, they are exhausted, and the download gives way without proof.
+// for one byte. If the probe must wait because all connections are in use, the download is closed anyway.
 
-/** What is known about a second request for a file. `queued`: its probe waits for a connection. */
+/** Whether the origin answers a second request for a file. The probe is `queued` for a connection, and then `asked`. */
 type Repetition = 'unknown' | 'queued' | 'asked' | 'works' | 'fails';
 
 /** Decides which paused downloads keep their connections. */
