@@ -50,10 +50,12 @@ export class WholeBody implements OriginBody {
 export class ArrivingBody implements OriginBody {
   destroyed = false;
   readableEnded = false;
+  readonly shortenPieces: () => void;
   readonly #pieces: AsyncIterable<Buffer>;
   readonly #listeners: (() => void)[];
 
-  constructor(pieces: AsyncIterable<Buffer>, close: () => void) {
+  constructor(pieces: AsyncIterable<Buffer>, close: () => void, shortenPieces = (): void => undefined) {
+    this.shortenPieces = shortenPieces;
     this.#pieces = pieces;
     this.#listeners = [close];
   }

@@ -209,11 +209,12 @@ function hashed(
       yield piece;
     }
   }
-  const body: ArrivingBody = new ArrivingBody(pieces(), () => {
+  const close = (): void => {
     response.body.destroy();
     closed(
       body.readableEnded || length === response.length ? { hash: digest.digest('hex'), length } : undefined,
     );
-  });
+  };
+  const body: ArrivingBody = new ArrivingBody(pieces(), close, () => response.body.shortenPieces?.());
   return { ...response, body };
 }

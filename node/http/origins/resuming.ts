@@ -62,6 +62,7 @@ export function continuedResponse(first: OriginResponse, how: Continuation): Ori
   const { clock, headers, stallMs, isShareable, isTrusted } = how;
   const responses = [first];
   let attempts = 0;
+  let hasShortPieces = false;
   const offerOf = (response: OriginResponse): BodyOffer<Buffer> => ({
     ...response,
     readers: () => (isTrusted?.() === false ? undefined : isShareable(response) ? 'all' : 'client'),
@@ -81,6 +82,7 @@ export function continuedResponse(first: OriginResponse, how: Continuation): Ori
         range.length > 0 ? [...withoutFields(headers, ...NARROWING), ...range] : headers,
       );
       responses.push(response);
+      if (hasShortPieces) response.body.shortenPieces?.();
       // Require a 206 or the same validator, not just an equal start: the bytes are stored under the first head.
       const isAlike =
         isShareable(response) === isShareable(first) &&
@@ -92,8 +94,12 @@ export function continuedResponse(first: OriginResponse, how: Continuation): Ori
     },
   };
   const reader = new BodyReader(offerOf(first), placeOf(first), sources, isTrusted && new BodyChecksum());
-  const body = new ArrivingBody(reader.read(), () => {
+  const close = (): void => {
     for (const response of responses) response.body.destroy();
+  };
+  const body = new ArrivingBody(reader.read(), close, () => {
+    hasShortPieces = true;
+    for (const response of responses) response.body.shortenPieces?.();
   });
   return { ...first, body, trailers: () => (responses.at(-1) ?? first).trailers() };
 }
