@@ -50,7 +50,17 @@ export interface Sending
 }
 
 /** Sends a fill or a pass from this PoP to the origin, with further `fields`, and measures it. Throws `ORIGIN_*`. */
-export async function fetchDirectly(
+export function fetchDirectly(
+  context: EdgeContext,
+  request: UpstreamRequest,
+  fields: Fields,
+  how: Sending,
+): Promise<Fetched> {
+  const reader = { network: request.requester.network, key: request.resolved.key };
+  return context.sliceTurns.sendOwn(reader, () => fetchOnce(context, request, fields, how));
+}
+
+async function fetchOnce(
   { deps, hintedAt }: EdgeContext,
   request: UpstreamRequest,
   fields: Fields,

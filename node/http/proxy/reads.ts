@@ -27,9 +27,10 @@ export async function forwardRead(
 
 /** Sends a GET or HEAD with its conditions and range. Throws `HTTP_*` or `ORIGIN_*`. */
 export function sendRead(context: EdgeContext, exchange: Exchange): Promise<Fetched> {
-  const { request } = exchange;
+  const { request, permit, resolved, hasBody } = exchange;
   if (request.lane === 'personal' && request.mustRestore) request.restore();
-  return askOrigin(context, exchange, originRequest(context, exchange, false));
+  const send = () => askOrigin(context, exchange, originRequest(context, exchange, false));
+  return hasBody ? send() : context.sliceTurns.sendOwn({ network: permit.network, key: resolved.key }, send);
 }
 
 /** Passes on the response to the client's own range. A 206 may be kept. */

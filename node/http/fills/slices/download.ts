@@ -4,9 +4,9 @@ import type { Clock } from '../../../../protocol/core/ports/clock.ts';
 import { SLICE_BYTES } from '../../../../protocol/core/slices.ts';
 import type { Requester } from '../../admission/quotas.ts';
 import type { Fetched } from '../../cache/stored-response.ts';
-import type { Signal } from '../../messages/cancellation.ts';
 import { Silence } from '../../messages/silence.ts';
 import type { ByteRange } from '../../semantics/ranges.ts';
+import type { Competitor } from './slice-turns.ts';
 
 /** Time without readers after which a download is paused, real ms. */
 const IDLE_MS = 2_000;
@@ -21,8 +21,8 @@ type Reader = Pick<Requester, 'signal' | 'received'>;
 export interface DownloadOptions {
   /** The bytes that the response contains. */
   readonly range: ByteRange;
-  /** Aborts when the client that caused the response has left. Until then, the response is its to read. */
-  readonly owner: Signal | undefined;
+  /** The client that caused the response. Until it leaves, the response is its to read. */
+  readonly owner: Requester | undefined;
   /** Whether the response may stay open after a pause of this length, real ms. */
   mayPause(ms: number): boolean;
   /** Whether a purge or a write has come after its request. */
@@ -34,7 +34,7 @@ export interface DownloadOptions {
  * thus costs one origin request instead of one for each slice. The origin may never answer a second request, so no byte
  * is skipped while that client is there.
  */
-export class Download {
+export class Download implements Competitor {
   readonly fetched: Fetched;
   readonly #clock: Clock;
   readonly #options: DownloadOptions;
@@ -68,8 +68,12 @@ export class Download {
     return this.#options.isOutdated();
   }
 
+  get presentOwner(): Requester | undefined {
+    return this.#isOwned ? this.#options.owner : undefined;
+  }
+
   get #isOwned(): boolean {
-    return this.#options.owner?.aborted === false;
+    return this.#options.owner?.signal?.aborted === false;
   }
 
   /** Whether a range is part of the response, and comes after those that were cut. */
@@ -151,13 +155,12 @@ export class Download {
   }
 
   /** Whether the response is open, although its client has left. */
-  get isAbandoned(): boolean {
-    return this.#options.owner?.aborted === true && !this.fetched.response.body.destroyed;
+  isExtra(): boolean {
+    return this.#options.owner?.signal?.aborted === true && !this.fetched.response.body.destroyed;
   }
 
   /** Gives up the connection of an abandoned response, once the ranges that were cut have been read. */
-  async closeIfAbandoned(): Promise<void> {
-    if (!this.isAbandoned) return;
+  async giveWay(): Promise<void> {
     const last = this.#last;
     await last.read;
     if (last === this.#last) this.#close();

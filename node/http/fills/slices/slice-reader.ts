@@ -196,9 +196,9 @@ export class SliceReader {
     }
   }
 
-  /** Resolves when a slice begins to arrive. Throws the error of its fill. */
-  async open(index: number): Promise<void> {
-    await this.#open(index);
+  /** Fetches a slice to learn whether the file has changed, unless it would be cut from an earlier response. Throws the error of its fill. */
+  async testVersion(index: number): Promise<void> {
+    if (!this.#fills.slicer.downloadWith({ file: this.#file, index }, this.#request)) await this.#open(index);
   }
 
   /** Stores one slice. Throws if it cannot be fetched. */

@@ -1,27 +1,51 @@
+import { hash } from 'node:crypto';
 import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
 import { getOrCreate } from '../../../../protocol/core/maps.ts';
+import { memoized } from '../../../../protocol/core/memoized.ts';
 import { isDistress } from '../../../../protocol/core/origin-statuses.ts';
 import type { Clock } from '../../../../protocol/core/ports/clock.ts';
 import type { Fetched } from '../../cache/stored-response.ts';
 import { retryAfterMsOf } from '../../origins/background.ts';
 import { discard } from '../../origins/bodies.ts';
-import type { Download } from './download.ts';
+import type { OriginResponse } from '../../origins/origin.ts';
 
 // A client opens one connection, but its slices open several. An origin that limits connections, as `limit_conn` of nginx
 // does, would serve that client directly, and yet refuses the very slice that it waits for.
 //
 // A viewer seeks to slice 20. The origin is still sending slice 3, which was read ahead, and responds with 503. The request
 // is repeated once slice 3 has arrived. From then on, that viewer's slices are requested one at a time, and none ahead.
+// The viewer's own request for the URL is repeated in the same way, as after a write has ended the head.
 
 /** How long a reader's requests go one at a time, real ms. */
 const SERIAL_MS = 10 * 60_000;
 const SERIAL_MAX = 16_384;
 
-/** Keeps the requests of one reader from competing with each other. A reader is a client network with one file. */
+/** A client network with one URL. */
+export interface Reader {
+  readonly network: string;
+  readonly key: string;
+}
+
+/** A request that this PoP has open for a reader. */
+export interface Competitor {
+  /** Whether the client itself would not have it open. */
+  isExtra(): boolean;
+  /** Resolves when it has left its connection, or will keep it. */
+  giveWay(): Promise<void>;
+}
+
+const nameOf = ({ network, key }: Reader): string => `${network} ${key}`;
+/** A key may be long. */
+const hashOf = memoized((name) => hash('sha256', name));
+
+/** Whether the origin may have refused a request only because of another. */
+const isCrowded = (response: OriginResponse): boolean =>
+  isDistress(response.status) && retryAfterMsOf(response) === 0;
+
+/** Keeps the requests of one reader from competing with each other. */
 export class SliceTurns {
   readonly #clock: Clock;
-  /** The ends of the requests that are waiting or in flight. */
-  readonly #open = new Map<string, Set<Promise<void>>>();
+  readonly #open = new Map<string, Set<Competitor>>();
   /** Monotonic ms. */
   readonly #serialUntil = new BoundedMap<string, number>(SERIAL_MAX);
 
@@ -30,37 +54,63 @@ export class SliceTurns {
   }
 
   /** Whether the origin has refused a request of a reader while it had another. */
-  isSerial(reader: () => string): boolean {
-    return this.#serialUntil.size > 0 && this.#clock.monotonic() < (this.#serialUntil.get(reader()) ?? 0);
+  isSerial(reader: Reader): boolean {
+    return (
+      this.#serialUntil.size > 0 &&
+      this.#clock.monotonic() < (this.#serialUntil.get(hashOf(nameOf(reader))) ?? 0)
+    );
   }
 
-  /** Sends the request for a slice in its turn. `download` is an earlier response with the file, which may still be open. */
-  async send(reader: string, download: Download | undefined, send: () => Promise<Fetched>): Promise<Fetched> {
-    const isSerial = this.isSerial(() => reader);
-    const open = getOrCreate(this.#open, reader, () => new Set());
-    const earlier = [...open];
-    const hasCompetitor = earlier.length > 0 || download?.isAbandoned === true;
-    const { promise, resolve } = Promise.withResolvers<void>();
-    open.add(promise);
+  /** Counts a request as open, until the result is called. */
+  add(reader: Reader, competitor: Competitor): () => void {
+    const name = nameOf(reader);
+    const open = getOrCreate(this.#open, name, () => new Set()).add(competitor);
+    return () => {
+      if (open.delete(competitor) && open.size === 0) this.#open.delete(name);
+    };
+  }
+
+  /** Sends the request for a slice in its turn. */
+  async sendSlice(reader: Reader, send: () => Promise<Fetched>): Promise<Fetched> {
+    const isSerial = this.isSerial(reader);
+    const earlier = this.#competitorsOf(reader);
+    const ended = Promise.withResolvers<void>();
+    const remove = this.add(reader, { isExtra: () => true, giveWay: () => ended.promise });
     const end = (): void => {
-      if (open.delete(promise) && open.size === 0) this.#open.delete(reader);
-      resolve();
+      remove();
+      ended.resolve();
     };
     try {
-      if (isSerial) await Promise.all([...earlier, download?.closeIfAbandoned()]);
+      if (isSerial) await Promise.all(earlier.map((other) => other.giveWay()));
       const fetched = await send();
       const { response } = fetched;
-      const mayHaveCompeted = !isSerial && (hasCompetitor || open.size > 1);
       if (response.status === 206 && !response.body.whole && !response.body.destroyed)
         response.body.once('close', end);
       else end();
-      if (!mayHaveCompeted || !isDistress(response.status) || retryAfterMsOf(response) > 0) return fetched;
+      if (isSerial || !isCrowded(response) || earlier.length + this.#competitorsOf(reader).length === 0)
+        return fetched;
       discard(response);
     } catch (error) {
       end();
       throw error;
     }
-    this.#serialUntil.set(reader, this.#clock.monotonic() + SERIAL_MS);
-    return this.send(reader, download, send);
+    this.#serialUntil.set(hashOf(nameOf(reader)), this.#clock.monotonic() + SERIAL_MS);
+    return this.sendSlice(reader, send);
+  }
+
+  /** Sends a client's own request at once. Repeats it if the origin refuses it beside the slices of that reader. */
+  sendOwn(reader: Reader, send: () => Promise<Fetched>): Promise<Fetched> {
+    if (this.#competitorsOf(reader).length === 0) return send();
+    return send().then(async (fetched) => {
+      if (!isCrowded(fetched.response)) return fetched;
+      discard(fetched.response);
+      await Promise.all(this.#competitorsOf(reader).map((other) => other.giveWay()));
+      return send();
+    });
+  }
+
+  #competitorsOf(reader: Reader): Competitor[] {
+    const open = this.#open.size > 0 ? this.#open.get(nameOf(reader)) : undefined;
+    return open ? [...open].filter((one) => one.isExtra()) : [];
   }
 }

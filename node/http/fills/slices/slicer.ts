@@ -43,7 +43,7 @@ import { extentOf } from '../fill-request.ts';
 import { fieldsSelecting } from '../requests.ts';
 import { Download } from './download.ts';
 import { PausedDownloads } from './paused-downloads.ts';
-import { SliceTurns } from './slice-turns.ts';
+import type { Reader } from './slice-turns.ts';
 
 /** How long a version is not sliced after the origin has failed to send a range of it, real ms. */
 const RETIRED_MS = 10 * 60_000;
@@ -64,7 +64,7 @@ type SendRange = (fields: Fields) => Promise<Fetched>;
 
 const hashOf = memoized((key) => hash('sha256', key));
 const idOf = (file: SlicedFile): string => hashOf(sliceKey({ file, index: 0 }));
-const readerOf = ({ network }: Requester, file: SlicedFile): string => `${network} ${idOf(file)}`;
+const readerOf = ({ network }: Requester, { key }: SlicedFile): Reader => ({ network, key });
 const isHead = ({ start, end }: ByteRange): boolean => start === 0 && end === HEAD_BYTES;
 
 /** Requests heads and slices from origins, and turns them into responses that a fill stores like any other. */
@@ -76,14 +76,12 @@ export class Slicer {
   readonly #owned = new WeakMap<Requester, { readonly id: string; readonly download: Download }>();
   /** The heads of the files of which these bodies are another range. */
   readonly #heads = new WeakMap<object, Buffer>();
-  readonly #turns: SliceTurns;
   readonly #paused: PausedDownloads;
   /** Retired versions, until this monotonic time, ms. */
   readonly #retired = new BoundedMap<string, number>(RETIRED_MAX);
 
   constructor(context: EdgeContext) {
     this.#context = context;
-    this.#turns = new SliceTurns(context.deps.clock);
     this.#paused = new PausedDownloads(context);
   }
 
@@ -104,7 +102,7 @@ export class Slicer {
 
   /** Whether a reader may request slices before it needs them; see `SliceTurns`. */
   mayReadAhead(requester: Requester, file: SlicedFile): boolean {
-    return !this.#turns.isSerial(() => readerOf(requester, file));
+    return !this.#context.sliceTurns.isSerial(readerOf(requester, file));
   }
 
   /** See `Download.brings`. */
@@ -259,7 +257,7 @@ export class Slicer {
     // Only clients take turns here, because background requests have their own pace.
     const fetched = await (fill.isOwnRequest
       ? sendRange()
-      : this.#turns.send(readerOf(request.requester, file), this.#downloads.get(idOf(file)), sendRange));
+      : this.#context.sliceTurns.sendSlice(readerOf(request.requester, file), sendRange));
     const { response } = fetched;
     const { status } = response;
     // Reject an unshareable part: a client's address may get it a private version with the same validator.
@@ -283,7 +281,7 @@ export class Slicer {
     const { body } = fetched.response;
     const range = rangeIn(fetched.response) ?? HEAD_RANGE;
     const isClient = requester.hasQuotas !== undefined;
-    const owner = isClient ? requester.signal : undefined;
+    const owner = isClient ? requester : undefined;
     const mayPause = this.#paused.policyFor(file, request, fetched.response);
     const tags = surrogateKeysOf(fetched.response.headers);
     const isOutdated = () => fill.isOutdated || deps.index.purgedSince(fetched.ticket, tags);
@@ -299,6 +297,8 @@ export class Slicer {
     const forget = () => {
       if (this.#downloads.get(id) === download) this.#downloads.delete(id);
     };
+    if (!body.destroyed)
+      body.once('close', this.#context.sliceTurns.add(readerOf(requester, file), download));
     body.once('close', () => {
       if (body.readableEnded && download.hasUncutBytes) deps.clock.after(TAIL_MS, forget);
       else forget();
@@ -349,7 +349,9 @@ const bytesOf = ({ body }: OriginResponse): Promise<Buffer> =>
   buffer(body).catch((error) => Promise.reject(coded(error, 'ORIGIN_UNREACHABLE')));
 
 function cutSlice(download: Download, range: ByteRange, { ticket, waiters }: Fill): Fetched {
-  const { fetched } = download;
+  const { fetched, presentOwner } = download;
+  // Finish the slice for the owner even if its reader leaves, because the response will not have these bytes again.
+  if (presentOwner) waiters.add(presentOwner);
   const body = download.cut(range, waiters);
   return {
     ...fetched,

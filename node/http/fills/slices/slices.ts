@@ -169,8 +169,8 @@ export class Slices {
       const isLater = !isLong && (missing ?? 0) * SLICE_BYTES > start;
       // Prefer a slice that only the origin has, because one from another PoP would not reveal a change.
       const lacking = mayMeetChange ? await reader.firstLacking(checked({ start, end })) : undefined;
-      if (lacking !== undefined) await reader.open(lacking);
-      else if (missing && (!request.range || isLater)) await reader.open(missing);
+      if (lacking !== undefined) await reader.testVersion(lacking);
+      else if (missing && (!request.range || isLater)) await reader.testVersion(missing);
       for await (const piece of joined(head.body, reader, { start, end }, isPartial || needsSlices)) {
         hasBegun = true;
         yield piece;
@@ -195,11 +195,13 @@ export class Slices {
           return { ...first, read: (from, to) => download.rest({ start: from, end: to }, permit) };
         },
       };
+      // The origin may refuse a slice to guests. Only a comparison can then continue a member's range with that member's own.
+      const isCompared = end - start === file.size || (isPartial && request.lane === 'personal');
       return new BodyReader(
         first,
         { start, end },
         sources,
-        end - start === file.size ? new BodyChecksum() : undefined,
+        isCompared ? new BodyChecksum() : undefined,
       ).read();
     }
     const { stored, isReusable = false } = source;
