@@ -133,6 +133,11 @@ const CASES: Record<string, Case> = {
     file: { size: 12 * MIB, validator: 'weak' },
     steps: [visit(0, {}, { bytesPerMs: 8 })],
   },
+  'a listener at 64 kbit/s reads a passed file of one of two origins': {
+    setup: { second: 'mirror' },
+    file: { size: 11 * MIB, extension: 'mp4', hasRanges: false },
+    steps: [{ type: 'shortage', atMs: 0, pop: 0, of: 'memory', ms: 40_000 }, visit(1, {}, { bytesPerMs: 8 })],
+  },
   'an audit meets an origin that ignores ranges': {
     setup: { pops: 2, audit: 1, originMs: [2, 102], popMs: 90, site: { shield: 'home' } },
     file: { size: 9 * MIB, hasRanges: false },

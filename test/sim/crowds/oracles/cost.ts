@@ -1,5 +1,5 @@
 import type { Target } from '../editions.ts';
-import { type Exchange, type Fetch, revisionsOf } from '../history.ts';
+import { type Exchange, type Fetch, overlap, revisionsOf } from '../history.ts';
 import { KIB, MIB } from '../plot.ts';
 import { ALWAYS, type Evidence, type Finding, inMib, sum } from './evidence.ts';
 
@@ -127,10 +127,16 @@ function ofTotal(evidence: Evidence, target: Target): Finding | undefined {
 /** Whether a PoP has each byte of a URL in its store once it has received it, and can renew it without its body. */
 function isKept(evidence: Evidence, target: Target): boolean {
   const { file } = target;
+  const { thinkMs, originBytesPerMs, originConnections } = evidence.setup;
   const lifetimeMs = evidence.lifetimeMsOf(file);
+  // A range is passed on if the request for its head finds no second connection for that network.
+  const isPassed =
+    (originConnections ?? 8) < 8 && evidence.exchangesOf(target).some(({ read }) => read.range);
   return (
     lifetimeMs !== undefined &&
-    lifetimeMs > evidence.setup.thinkMs &&
+    // A file in one piece that expires while it arrives is requested again.
+    lifetimeMs > thinkMs + (evidence.isSliced(file) ? 0 : file.size / originBytesPerMs) &&
+    !isPassed &&
     (file.validator !== 'none' || lifetimeMs > 600_000) &&
     !(file.isChunked && lifetimeMs < 600_000) &&
     file.audience === 'public' &&
@@ -146,7 +152,7 @@ function ofRepetition(evidence: Evidence, target: Target): Finding | undefined {
   for (const [pop, fetches] of Map.groupBy(forClients(evidence, target), (fetch) => fetch.pop)) {
     const [repeated, allowed] = evidence.isSliced(target.file)
       ? [repeatedBytes(fetches), repeatableBytes(fetches)]
-      : [bytesAfterWhole(fetches), 0];
+      : [bytesAfterWhole(evidence, fetches), 0];
     const most = allowed + auditedBytes(evidence, target);
     const detail = `${inMib(repeated)} again to PoP ${pop}, above ${inMib(most)}`;
     if (repeated > most) return { what: 'the origin sends the same bytes twice', detail, path: target.path };
@@ -165,8 +171,12 @@ function repeatedBytes(fetches: readonly Fetch[]): number {
 
 /** A response that is closed loses what is in flight, and the range of a client is passed on before its slices are fetched. */
 function repeatableBytes(fetches: readonly Fetch[]): number {
+  const refused = fetches.filter(({ fault }) => fault === 'crowded');
   return (
-    sum(fetches, ({ status, offset, bytes, length, edition, fault }) => {
+    sum(fetches, (fetch) => {
+      const { status, offset, bytes, length, edition, fault } = fetch;
+      // If the origin refuses slices beside a client's own response, the client reads all of that.
+      if (length > MIB && refused.some((other) => overlap(other, fetch))) return bytes;
       // The reader of a response that has stalled continues it by itself, although others may have stored the rest.
       if (fault === 'stall') return length - bytes + IN_FLIGHT_BYTES;
       const isSlice =
@@ -178,13 +188,14 @@ function repeatableBytes(fetches: readonly Fetch[]): number {
 }
 
 /** Returns the bytes of the requests that came well after the origin had sent all of a file. */
-function bytesAfterWhole(fetches: readonly Fetch[]): number {
+function bytesAfterWhole({ setup }: Evidence, fetches: readonly Fetch[]): number {
   const wholes = fetches.filter(
     ({ status, bytes, length }) => status === 200 && length > 0 && bytes === length,
   );
   // The reader of a response that has failed continues it by itself.
   if (fetches.some(({ fault }) => fault)) return 0;
-  const storedAt = Math.min(...wholes.map(({ end }) => end)) + 1_000;
+  // A request may have left the PoP before, and have got a 404 or a redirect from the first origin.
+  const storedAt = Math.min(...wholes.map(({ end }) => end)) + 1_000 + (setup.second ? setup.thinkMs : 0);
   return sum(fetches, ({ start, bytes }) => (start > storedAt ? bytes : 0));
 }
 
