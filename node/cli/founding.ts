@@ -6,7 +6,7 @@ import { PresageError } from '../../protocol/core/errors.ts';
 import { rpcClient } from '../admin/rpc/client.ts';
 import { charterWithCluster, exists } from '../cluster/files.ts';
 import { CLUSTER_FILE, INHERITED_FILE, SOURCE_FILE } from '../cluster/issue.ts';
-import { createSuccessor } from '../cluster/recovery.ts';
+import { createSuccessor, discardEarlierExport } from '../cluster/recovery.ts';
 import { inviteAgain } from '../p2p/joining/succession.ts';
 import { saveAddresses } from '../p2p/operator/addresses.ts';
 
@@ -25,17 +25,14 @@ export interface Founding {
 
 /**
  * Founds a cluster with the standalone PoP on this machine, unless the operator's directory has a cluster. Returns
- * whether it has. An interrupted run continues.
+ * whether it has. A run that has failed can be repeated, also after a change of the PoP's configuration.
  */
 export async function foundIfAlone({ directory, dataDir, address, report }: Founding): Promise<boolean> {
   const client = rpcClient(dataDir);
   const status = () => client.call('status', {}).catch(() => undefined);
   const pop = await status();
-  if (
-    (await exists(join(directory, CLUSTER_FILE))) &&
-    !(pop?.cluster === null && (await succeeds(directory, pop.pop)))
-  )
-    return false;
+  const isRepeated = await exists(join(directory, CLUSTER_FILE));
+  if (isRepeated && !(pop?.cluster === null && (await succeeds(directory, pop.pop)))) return false;
   if (pop?.cluster !== null) {
     const other = pop ? `${pop.name} is a member of ${pop.cluster} already` : `no PoP runs in ${dataDir}`;
     throw new PresageError('CONFIG_INVALID', `${directory} has no cluster, and ${other}`, {
@@ -44,7 +41,11 @@ export async function foundIfAlone({ directory, dataDir, address, report }: Foun
     });
   }
   const { path } = await client.call('export', { address });
-  const successor = await createSuccessor(path, directory).finally(() => rm(path, { force: true }));
+  const succeed = async () => {
+    if (isRepeated) await discardEarlierExport(path, directory);
+    return createSuccessor(path, directory);
+  };
+  const successor = await succeed().finally(() => rm(path, { force: true }));
   await saveAddresses(
     successor.operator,
     successor.pops.flatMap(({ addresses }) => addresses),

@@ -7,8 +7,9 @@ import { type LogFormat, readLog, readLogFile } from '../ingest/logs/log-reader.
 import { type CommandIo, counted, jsonText, printable } from '../platform/terminal.ts';
 import type { DaemonOptions } from './daemon-options.ts';
 
-/** Observations sent in one call. */
+/** Observations sent in one call, and the length of their URLs and referrers from which the call is full. */
 const BATCH = 2000;
+const BATCH_LENGTH = 1 << 20;
 /** Maximum number of malformed lines that are printed. */
 const SHOWN_MAX = 10;
 const PROGRESS_MS = 500;
@@ -37,11 +38,13 @@ export async function ingest(
   const missedBy = new Set<string>();
   let outdated = 0;
   let waiting: LogEntry[] = [];
+  let length = 0;
 
   const send = async () => {
     if (waiting.length === 0) return;
     const observations = waiting.map(({ route, unknownResult, ...observation }) => observation);
     waiting = [];
+    length = 0;
     const params = { observations, ...(options.host !== undefined && { host: options.host }) };
     const result = await client.call('ingest', params, { timeoutMs: CALL_MS });
     total.accepted += result.accepted;
@@ -75,7 +78,8 @@ export async function ingest(
           }
           account.use(observation);
           waiting.push(observation);
-          if (waiting.length >= BATCH) await send();
+          length += observation.url.length + (observation.referer?.length ?? 0);
+          if (waiting.length >= BATCH || length >= BATCH_LENGTH) await send();
         }
       }
       await send();

@@ -21,10 +21,11 @@ import {
 } from '../../protocol/cluster/membership/genesis.ts';
 import { isLater, type MemberList, verifyMembers } from '../../protocol/cluster/membership/members.ts';
 import { popIdOf } from '../../protocol/cluster/membership/pop-key.ts';
-import { REVOCATION_BYTES, verifyRevocations } from '../../protocol/cluster/membership/revocation.ts';
+import { verifyRevocations } from '../../protocol/cluster/membership/revocation.ts';
 import { coded, PresageError } from '../../protocol/core/errors.ts';
 import { decode, encode } from '../../protocol/core/wire/codec.ts';
 import { bytes } from '../../protocol/core/wire/schemas.ts';
+import { TOML_BYTES_MAX } from '../config/toml.ts';
 import { readWritten } from '../config/written-text.ts';
 
 /**
@@ -47,8 +48,8 @@ export type DocumentLabel =
 export const REVOCATIONS_FILE = 'revocations.pem';
 export const MEMBERS_FILE = 'members.pem';
 const CLUSTER_BYTES = 512;
-/** Maximum file size, bytes. The factor allows for base64 and line breaks. */
-const FILE_BYTES = 2 * Math.max(CHARTER_BYTES, REVOCATION_BYTES);
+/** Maximum file size, bytes. An export has the charter and its source. The factor allows for base64 and line breaks. */
+const FILE_BYTES = 2 * (CHARTER_BYTES + TOML_BYTES_MAX);
 
 export function toPem(label: DocumentLabel, document: Uint8Array): string {
   const lines =

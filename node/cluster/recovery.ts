@@ -1,3 +1,4 @@
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { revocationsIn, SURVEY_CALL } from '../../protocol/admin/operator/calls.ts';
@@ -6,6 +7,7 @@ import { draftOf, encodeCharter, openDraft } from '../../protocol/cluster/charte
 import { type Certificate, inspectCertificate } from '../../protocol/cluster/membership/certificate.ts';
 import { type Cluster, encodeCluster } from '../../protocol/cluster/membership/genesis.ts';
 import { retires, verifyMembers } from '../../protocol/cluster/membership/members.ts';
+import { popIdOf } from '../../protocol/cluster/membership/pop-key.ts';
 import { issueRevocations } from '../../protocol/cluster/membership/revocation.ts';
 import { RevocationSet } from '../../protocol/cluster/membership/revocation-set.ts';
 import { coded, PresageError } from '../../protocol/core/errors.ts';
@@ -25,8 +27,11 @@ import {
   CLUSTER_FILE,
   createCharter,
   createOperator,
+  FOUNDERS_FILE,
   INHERITED_FILE,
+  issuedCertificates,
   type OperatorFiles,
+  openOperator,
   SOURCE_FILE,
 } from './issue.ts';
 
@@ -84,7 +89,7 @@ export async function createSuccessor(file: string, directory: string): Promise<
   });
   const isSigned = await exists(join(directory, CHARTER_FILE));
   if (!isSigned && wasStandalone) {
-    const toml = Buffer.from(fromPem('SOURCE', text, file)).toString();
+    const toml = sourceIn(text, file);
     await writePrivate(source, toml);
     await createCharter({ ...operator, inherited: charter }, toml, { file: source });
   } else if (!isSigned) {
@@ -106,6 +111,30 @@ export async function createSuccessor(file: string, directory: string): Promise<
     warnings: [...restored, ...signingWarnings(charter)],
   };
 }
+
+/**
+ * Removes what an unfinished `createSuccessor` has derived from an earlier export of a standalone PoP, so that it can be
+ * repeated with the one in `file`. The key stays. Does nothing if the operator has used the directory since.
+ */
+export async function discardEarlierExport(file: string, directory: string): Promise<void> {
+  const [inherited, source] = [join(directory, INHERITED_FILE), join(directory, SOURCE_FILE)];
+  if (!(await exists(inherited))) return;
+  const earlier = await readText(inherited, 'the earlier export');
+  const text = await readText(file, 'the file of `presage export`');
+  if (earlier === text) return;
+  const operator = await openOperator(directory);
+  const founder = popIdOf(charterWithCluster(text, file).cluster.operatorKey);
+  const issued = await issuedCertificates(operator);
+  const isEdited =
+    (await exists(source)) && (await readText(source, 'the sites')) !== sourceIn(earlier, inherited);
+  if (isEdited || issued.some(({ pop }) => pop !== founder)) return;
+  for (const name of [FOUNDERS_FILE, ...issued.map((one) => `${one.name}.pem`), CHARTER_FILE, SOURCE_FILE])
+    await rm(join(directory, name), { force: true });
+  await writePrivate(inherited, text);
+}
+
+const sourceIn = (exported: string, file: string): string =>
+  Buffer.from(fromPem('SOURCE', exported, file)).toString();
 
 /** Writes the charter as TOML, but overwrites no file. Returns warnings if `presage apply` would change anything with it. */
 async function restoreSource(operator: OperatorFiles, charter: Charter): Promise<string[]> {

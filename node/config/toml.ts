@@ -4,7 +4,7 @@ import { unitWarning } from './units.ts';
 import { readWritten, type WrittenText } from './written-text.ts';
 
 /** Maximum size of a configuration file or a charter in TOML. */
-const TOML_BYTES_MAX = 16 << 20;
+export const TOML_BYTES_MAX = 16 << 20;
 /** Maximum number of warnings about units in one file. */
 const WARNINGS_MAX = 10;
 /** Tables whose values are no settings of Presage. */
@@ -39,7 +39,9 @@ export function readToml(
     if (!(error instanceof TomlError)) throw error;
     const { message, line } = error;
     const hint = hintFor(text.split('\n')[line - 1] ?? '');
-    throw new PresageError(code, `${file} is not TOML: ${message.trimEnd()}${hint}`, { file, line });
+    // The message quotes the lines around the fault.
+    const shown = message.trimEnd().replace(/(\bsecret\s*=).*/g, '$1 …');
+    throw new PresageError(code, `${file} is not TOML: ${shown}${hint}`, { file, line });
   }
 }
 

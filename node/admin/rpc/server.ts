@@ -3,6 +3,7 @@ import { chmodSync, mkdirSync } from 'node:fs';
 import { unlink } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import * as v from 'valibot';
+import { RPC_BYTES } from '../../../protocol/admin/operator/rpc-call.ts';
 import { coded, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import type { Log } from '../../../protocol/core/ports/log.ts';
 import { type Endpoint, printEndpoint } from '../../config/units.ts';
@@ -19,8 +20,8 @@ import { openRpc } from './openrpc.ts';
 import { jsonFor } from './read-only.ts';
 import { socketPath } from './socket.ts';
 
-/** Maximum size of a request body, enough for one call of `ingest`. */
-const BODY_BYTES_MAX = 8 << 20;
+/** Maximum size of a request body with a token that only reads. Other calls can carry a whole charter. */
+const READING_BYTES_MAX = 8 << 20;
 const HEADER_BYTES_MAX = 8192;
 const CONNECTIONS_MAX = 256;
 /** Timeouts for receiving a request and its headers, ms. */
@@ -247,7 +248,7 @@ async function answerCall(
   const gone = new AbortController();
   response.once('close', () => gone.abort());
   const signal = closing ? AbortSignal.any([gone.signal, closing]) : gone.signal;
-  const body = await readBody(request, BODY_BYTES_MAX);
+  const body = await readBody(request, isReadOnly ? READING_BYTES_MAX : RPC_BYTES);
   const answer = await dispatcher.answer(body, { signal, ...(isReadOnly && { isReadOnly }) });
   if (response.destroyed) return;
   if (answer === undefined) response.writeHead(204).end();

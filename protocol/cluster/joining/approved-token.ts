@@ -44,6 +44,9 @@ const KIND = {
 } as const;
 const TOKEN = messageSpec('token', v.strictTuple([bytes(512), bytes(KIND.maxBytes)]));
 
+/** Maximum length of a token, characters. Base64 takes a third more than the bytes, and line breaks may add to that. */
+export const TOKEN_LENGTH_MAX = 2 * TOKEN.maxBytes;
+
 export const isApprovedToken = (token: string): boolean => token.trimStart().startsWith(PREFIX);
 
 /** Returns the text of a token. The same content always has the same text. */

@@ -7,8 +7,8 @@ const TEXT_MAX = 8192;
 /** Maximum number of rows that one call returns. */
 const ROWS_MAX = 10_000;
 
-export const text = (description: string) =>
-  v.pipe(v.string(), v.maxLength(TEXT_MAX), v.description(description));
+export const text = (description: string, max = TEXT_MAX) =>
+  v.pipe(v.string(), v.maxLength(max), v.description(description));
 export const boolean = (description: string) => v.pipe(v.boolean(), v.description(description));
 export const number = (description: string) => v.pipe(v.number(), v.finite(), v.description(description));
 export const count = (description: string) =>

@@ -18,6 +18,7 @@ import { METHODS } from '../../../../node/admin/rpc/methods/methods.ts';
 import { createRpc, type RpcServer } from '../../../../node/admin/rpc/server.ts';
 import { connect as connectClient } from '../../../../node/client/index.ts';
 import { MetricsRegistry } from '../../../../node/platform/metrics.ts';
+import { RPC_BYTES } from '../../../../protocol/admin/operator/rpc-call.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { Key16, ResourceKey } from '../../../../protocol/core/ids.ts';
 import { silentLog } from '../../../support/step-clock.ts';
@@ -283,7 +284,9 @@ describe('RPC listener', () => {
   });
 
   it('rejects an oversized body with or without Content-Length', async () => {
-    const declared = await send({ headers: { 'content-length': String(9 << 20) } }).catch(() => undefined);
+    const declared = await send({ headers: { 'content-length': String(RPC_BYTES + 1) } }).catch(
+      () => undefined,
+    );
     expect(declared?.status ?? 413).toBe(413);
     const status = await new Promise<number>((resolve, reject) => {
       const upload = request({ socketPath: server.socket, method: 'POST', path: '/rpc' }, (response) => {
@@ -294,7 +297,7 @@ describe('RPC listener', () => {
       upload.on('error', (error: NodeJS.ErrnoException) =>
         error.code === 'EPIPE' || error.code === 'ECONNRESET' ? resolve(413) : reject(error),
       );
-      for (let part = 0; part < 10; part += 1) upload.write('x'.repeat(1 << 20));
+      for (let part = 0; part <= RPC_BYTES >> 20; part += 1) upload.write('x'.repeat(1 << 20));
       upload.end();
     });
     expect(status).toBe(413);
