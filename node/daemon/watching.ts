@@ -5,7 +5,9 @@ import type { WatcherPort } from '../../actors/services/indexes/watcher.ts';
 import type { Actors } from '../../actors/supervision/actors.ts';
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
+import { key16Of } from '../../protocol/core/ids.ts';
 import type { Database } from '../../protocol/core/ports/database.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { mainOriginsOf } from '../../protocol/sites/origins.ts';
 import type { Config } from '../config/config.ts';
@@ -25,13 +27,14 @@ const REPEAT_MS = 30_000;
 interface Parts extends Pick<CheckDeps, 'origin'> {
   readonly edge: Edge;
   readonly database: Database;
-  readonly store: Pick<Store, 'purges'>;
+  readonly store: Pick<Store, 'purges' | 'replicas'>;
+  readonly peers: Peers;
   actors(): Pick<Actors, 'newFiles' | 'notices'>;
 }
 
 /** Gives the watcher its tables, and its way to the origin. Returns undefined if this PoP makes no requests of its own. */
 export async function openWatching(
-  { database, origin, edge, store, actors }: Parts,
+  { database, origin, edge, store, peers, actors }: Parts,
   { http }: Pick<Config, 'http'>,
   world: World,
 ): Promise<WatcherPort | undefined> {
@@ -43,7 +46,14 @@ export async function openWatching(
   const publish: CheckDeps['publish'] = (publication) =>
     actors().newFiles.ask<void>((reply) => ({ type: 'publish', publication, reply }), PUBLISH_MS);
   const purge = replacedFilesPurger({ store, actors }, world);
+  const { replicas } = store;
+  const storeOf: CheckDeps['storeOf'] = (site) => (key, mayGuess) => {
+    const key16 = key16Of(key, site.secret);
+    const holders = mayGuess ? replicas.holders(key16, peers.connected()) : replicas.catalogue.holders(key16);
+    return holders.length > 0 || replicas.catalogue.has(key16);
+  };
   const deps = {
+    storeOf,
     clock,
     origin,
     background,

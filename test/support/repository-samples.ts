@@ -45,7 +45,7 @@ export async function readRepository(
   const [outer = '', inner = ''] = text.split(THEN);
   const paths: string[] = [];
   for await (const files of readIndex(`http://h${path}`, [], [Buffer.from(outer)], undefined, parser))
-    for (const file of files.filter(({ isExample }) => !isExample)) {
+    for (const file of files.filter(({ choice }) => choice !== 'other')) {
       const { pathname } = new URL(file.url);
       paths.push(pathname, ...(file.parser ? await readRepository(pathname, inner, file.parser) : []));
     }

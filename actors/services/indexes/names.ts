@@ -93,6 +93,14 @@ export class IndexNames {
     for (const [id] of this.#marks) yield id;
   }
 
+  /** Yields each file with its series, in the order of the index. Yields nothing unless it `hasNames`. */
+  *files(): Generator<readonly [key: ResourceKey, series: string]> {
+    for (const line of this.#lines?.values() ?? []) {
+      const [, key = '', series = ''] = /^(\S+) (.*)/.exec(line) ?? [];
+      yield [key as ResourceKey, series];
+    }
+  }
+
   has(id: number): boolean {
     return this.#marks.get(id) !== undefined;
   }

@@ -27,8 +27,11 @@ export interface Listed {
   readonly fallbacks?: readonly Listed[];
   /** Whether a mirror may leave this index out, like the packages of an architecture. */
   readonly isOptional?: boolean;
-  /** Set if the file is not wanted, and only shows at which host the index keeps its files. */
-  readonly isExample?: boolean;
+  /**
+   * Set if a client takes only one of several such files of a version, like the wheel for its platform. Only the series
+   * that clients have used are prefetched. A `default` one also is while they have used no `other`.
+   */
+  readonly choice?: 'default' | 'other';
 }
 
 /** Returns the status with which the origin of an index responds to HEAD for a URL. */

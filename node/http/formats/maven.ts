@@ -11,19 +11,36 @@ const EXTENSIONS = new Map([
   ['war', 'war'],
 ]);
 
+/**
+ * The ends of the further files that a release may have. No index names them. Gradle reads `.module`, and the classifiers
+ * of native code are those of os-maven-plugin.
+ */
+const FURTHER = [
+  ...['module', 'jar', 'ear', 'zip', 'klib'].map((extension) => `.${extension}`),
+  ...['sources', 'javadoc', 'tests'].map((classifier) => `-${classifier}.jar`),
+  ...['linux-x86_64', 'linux-aarch_64', 'osx-x86_64', 'osx-aarch_64', 'windows-x86_64'].flatMap((system) => [
+    `-${system}.jar`,
+    `-${system}.exe`,
+  ]),
+];
+
 /** Finds the POM of the newest release in `maven-metadata.xml`. Only that tells whether there is a jar. */
 export const metadataParser = (url: string): IndexParser =>
   recordParser('metadata', ['artifactId', 'versioning/release'], (metadata) => {
     const { artifactId = '', 'versioning/release': release = '' } = metadata;
     if (!COORDINATE.test(artifactId) || !COORDINATE.test(release)) return [];
     const stem = `./${release}/${artifactId}-${release}`;
-    const withChecksum = (extension: string): Listed[] =>
-      [extension, `${extension}.sha1`].flatMap((series) =>
-        listed(`${stem}.${series}`, url, { series, fields: GZIPPED }),
+    const withChecksum = (end: string, facts: Pick<Listed, 'choice'> = {}): Listed[] =>
+      [end, `${end}.sha1`].flatMap((one) =>
+        listed(stem + one, url, { ...facts, series: one.replace(/^\./, ''), fields: GZIPPED }),
       );
     const parser = (): IndexParser =>
-      recordParser('project', ['packaging'], ({ packaging = 'jar' }) =>
-        ['pom', EXTENSIONS.get(packaging) ?? []].flat().flatMap(withChecksum),
-      );
+      recordParser('project', ['packaging'], ({ packaging = 'jar' }) => {
+        const main = ['pom', EXTENSIONS.get(packaging) ?? []].flat().map((extension) => `.${extension}`);
+        return [
+          ...main.flatMap((end) => withChecksum(end)),
+          ...FURTHER.flatMap((end) => (main.includes(end) ? [] : withChecksum(end, { choice: 'other' }))),
+        ];
+      });
     return listed(`${stem}.pom`, url, { isIndex: true, series: 'release', revision: release, parser });
   });

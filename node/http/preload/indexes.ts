@@ -136,7 +136,7 @@ async function* filesOf(
   for await (const listed of readIndex(url, type, whole, probe)) {
     // Add the index only once it lists a file. It might be no index, which clients request with other headers.
     if (isReusable && listed.length > 0) draft.add(index);
-    yield* listed.filter(({ isExample }) => !isExample).map(namedOf);
+    yield* listed.filter(({ choice }) => choice !== 'other').map(namedOf);
   }
   if (isReusable) draft.add(index);
 }

@@ -18,6 +18,7 @@ import { keyOf } from '../prefetch/reader.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { isRegistryManifest } from '../semantics/named-content.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
+import { chosenOf, type IsStored } from './choices.ts';
 import {
   ALL_FOREIGN,
   Comparison,
@@ -49,6 +50,7 @@ export interface CheckDeps extends RequestDeps, ImageDeps {
   readonly clock: Clock;
   readonly versions: IndexVersions;
   readonly unreadable: UnreadableIndexes;
+  storeOf(site: Site): IsStored;
   /** Resolves when the names are on disk. */
   publish(publication: Publication): Promise<void>;
   /** Takes back files for which an index now states another hash. Resolves when that is on disk. */
@@ -262,7 +264,10 @@ export class Check {
     if (replaced.length > 0) await this.#deps.purge(this.#site, replaced);
     // Of an uploaded package, only the last version is new.
     const isLast = ({ key, series }: File) => !series || names.lastOf(series) === key;
-    const files = (earlier ? added : added.filter(isLast)).map((file) => this.#published(file, comparison));
+    const chosen = await this.#inSteps(
+      chosenOf(earlier ? added : added.filter(isLast), comparison, earlier, this.#deps.storeOf(this.#site)),
+    );
+    const files = chosen.map((file) => this.#published(file, comparison));
     const gone = earlier ? await this.#inSteps(names.follow(earlier)) : [];
     if (reading.listed?.series === undefined) this.#noteMoved(gone);
     return { files, indexes, headers, remark, names: names.pack(), wasKnown: earlier !== undefined };

@@ -65,7 +65,7 @@ export class Comparison {
 
   add(file: Listed): void {
     const key = this.#keyOf(file);
-    if (!key || file.isExample) return;
+    if (!key) return;
     const id = idOf(key);
     if (this.names.has(id) || (file.isIndex && !this.#addIndex({ ...file, key }))) return;
     const { names: earlier, isNew, moved } = this.#before;
@@ -106,7 +106,7 @@ export class Comparison {
   }
 }
 
-const shortened = (series = ''): string => series.replace(/\s/g, ' ').slice(0, 256);
+export const shortened = (series = ''): string => series.replace(/\s/g, ' ').slice(0, 256);
 
 export const isPackageList = ({ isIndex, series }: Listed): boolean =>
   !!isIndex && !!series?.endsWith('/Packages');
