@@ -33,6 +33,14 @@ interface Node {
   readonly wrapped?: Node;
   readonly item?: Node;
   readonly value?: Node;
+  /** Chooses the schema by the written value. */
+  getter?(value: unknown): Node;
+}
+
+/** Returns the schema that has read a written value. */
+function readerOf(node: Node | undefined, value: unknown): Node | undefined {
+  const inner = node?.wrapped ?? node?.getter?.(value);
+  return inner ? readerOf(inner, value) : node;
 }
 
 /**
@@ -50,9 +58,9 @@ export function readTable<S extends v.GenericSchema>(schema: S, raw: unknown, wh
   let node = schema as Node | undefined;
   let known: string[] = [];
   for (const { key } of issue.path ?? []) {
+    const table = readerOf(node, value);
     // The issue has converted values, but the operator knows the written ones.
     value = (value as Table | undefined)?.[key as string];
-    const table = node?.wrapped ?? node;
     known = Object.keys(table?.entries ?? {});
     node = table?.entries?.[key as string] ?? table?.item ?? table?.value;
     const member = typeof key === 'number' && MEMBERS[keys.join('.')];

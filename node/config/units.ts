@@ -33,6 +33,8 @@ export function parseRate(raw: unknown): number {
 
 /** Returns a value with a warning if its unit means something else than people expect. Releases have accepted these. */
 export function unitWarning(raw: unknown): string | undefined {
+  const [, size] = (typeof raw === 'string' && /^([\d.]+ ?(?:[kKMGT]i?)?B) ?\/ ?1?m$/.exec(raw)) || [];
+  if (size) return `"${raw}" means a minute. Write "${size}/60s" for that, or "${size}/30d" for a month.`;
   const [, amount, unit = ''] =
     (typeof raw === 'string' && /^\s*\+?([\d.]+)\s*([a-z/]+)\s*$/i.exec(raw)) || [];
   if (unit === 'M')

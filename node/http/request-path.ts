@@ -108,7 +108,7 @@ async function choose(parts: Parts, exchange: OpenExchange): Promise<Reply> {
   const { request, resolved, action } = exchange;
   if (action?.kind === 'respond') return fixedReply(resolved, action);
   const exceeded = request.limits && (await request.limits.takePatiently(parts.context.deps.clock));
-  if (exceeded) return replyAboveLimit(exceeded);
+  if (exceeded) return replyAboveLimit(exceeded, parts.context.deps.clock.now());
   if (takesHints(exchange)) await hints.send(exchange);
   if (exchange.bypass) {
     await turnToFetch(parts, exchange)?.catch((error) => refuseTurn(parts, error));

@@ -183,7 +183,7 @@ function withRules(admitted: Admitted, limits: AdmissionDeps['limits']): Admitte
   const ruled = ruledRequest(admitted);
   const action = actionOf(effectiveRules, ruled);
   const limiters = limitersOf(effectiveRules, ruled);
-  if (limiters) request.limits = limits?.ticketFor(resolved.site.id, limiters, client);
+  if (limiters) request.limits = limits?.ticketFor(resolved.site, limiters, client);
   let bypass = usual ?? (action && 'rule');
   // Bypass if the key drops a parameter such as `?acl`. The origin would authorize and send another resource.
   if (effectiveRules.settings.authorize && !dropsOnlySignature(resolved)) bypass ??= 'authorize';

@@ -1,10 +1,12 @@
-import type { LimitName, Scoped } from '../../../protocol/cluster/charter/limits.ts';
-import type { SiteId } from '../../../protocol/core/ids.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { LIMIT_NAMES, type LimitName, type Scoped } from '../../../protocol/cluster/charter/limits.ts';
+import { settingsOf } from '../../../protocol/cluster/charter/rule.ts';
+import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/extents.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { Limiter, Limiters } from '../../../protocol/sites/actions.ts';
-import type { CompiledRule } from '../../../protocol/sites/effective-rules.ts';
+import { type RuledSite, rulesOf } from '../../../protocol/sites/effective-rules.ts';
 import { senderAddress } from '../../platform/address.ts';
 import type { Client } from './client.ts';
 import { RuleBuckets } from './rule-buckets.ts';
@@ -29,9 +31,10 @@ const QUEUE_MS = 1_000;
  */
 const GRACE = { tries: 5, ms: 50 };
 
+const POSITION = /(?<=^|\/)rule-\d+$/;
+
 /** The reason for a 429. */
-export interface Exceeded {
-  readonly rule: CompiledRule;
+export interface Exceeded extends Limiter<'rate' | 'volume' | 'concurrency'> {
   /** Time until the request would be accepted, ms; 0 if that depends on other responses. */
   readonly waitMs: number;
 }
@@ -40,13 +43,18 @@ export interface Exceeded {
 export class RuleLimits {
   readonly buckets: RuleBuckets;
   readonly #addresses = new WeakMap<Client, string>();
+  readonly #lastingNames = new WeakMap<RuledSite, ReadonlyMap<string, string>>();
 
   constructor(clock: Clock) {
     this.buckets = new RuleBuckets(clock);
   }
 
-  ticketFor(site: SiteId, limiters: Limiters, client: Client): LimitTicket {
-    return new LimitTicket(limiters, this.buckets, (by) => `${this.#nameOf(client, by)} ${site}`);
+  ticketFor(site: RuledSite & Pick<Site, 'id'>, limiters: Limiters, client: Client): LimitTicket {
+    const lasting = getOrCreate(this.#lastingNames, site, () => lastingNamesOf(site));
+    return new LimitTicket(limiters, this.buckets, (kind, { rule, limit }) => {
+      const name = `${rule.name} ${kind}`;
+      return `${this.#nameOf(client, (limit as Scoped).by)} ${site.id} ${lasting.get(name) ?? name}`;
+    });
   }
 
   #nameOf(client: Client, by: Scoped['by']): string {
@@ -56,6 +64,22 @@ export class RuleLimits {
     this.#addresses.set(client, address);
     return address;
   }
+}
+
+/**
+ * Names the limits of unnamed rules by their values, and numbers only equal ones. Such a rule is called after its position,
+ * so an exemption before it would reset its counts. The keys are the rule's name and the kind of limit.
+ */
+function lastingNamesOf(site: RuledSite): Map<string, string> {
+  const names = new Map<string, string>();
+  const counts = new Map<string, number>();
+  for (const rule of rulesOf(site).filter(({ name }) => POSITION.test(name)))
+    for (const kind of LIMIT_NAMES.filter((one) => rule[one])) {
+      const value = `${rule.name.replace(POSITION, '')} ${kind} ${JSON.stringify(settingsOf(rule)[kind])}`;
+      counts.set(value, (counts.get(value) ?? 0) + 1);
+      names.set(`${rule.name} ${kind}`, `${value} ${counts.get(value)}`);
+    }
+  return names;
 }
 
 /** The bucket of one limit, and the cost of a request or a byte in it, ms. */
@@ -80,17 +104,17 @@ export class LimitTicket {
   constructor(
     { rate, speed, volume, concurrency }: Limiters,
     buckets: RuleBuckets,
-    ownerOf: (by: Scoped['by']) => string,
+    nameOf: (kind: LimitName, limiter: Limiter) => string,
   ) {
     // Put the cost in the bucket's name, so that a changed limit starts without debt, which could last for days.
     const account = <Name extends LimitName>(
       kind: Name,
-      { rule, limit }: Limiter<Name>,
+      limiter: Limiter<Name>,
       costMs: number,
     ): Account<Name> => ({
-      rule,
-      limit,
-      name: `${ownerOf((limit as Scoped).by)} ${rule.name} ${kind} ${costMs}`,
+      rule: limiter.rule,
+      limit: limiter.limit,
+      name: `${nameOf(kind, limiter as Limiter)} ${costMs}`,
       costMs,
     });
     this.#buckets = buckets;
@@ -201,13 +225,14 @@ export class LimitTicket {
   #aboveVolume(): Exceeded | undefined {
     const volume = this.#volume;
     const waitMs = volume && this.#buckets.chargePeriod(volume.name, 0, volume.limit.periodMs);
-    return waitMs ? { rule: volume.rule, waitMs } : undefined;
+    return waitMs ? { rule: volume.rule, limit: volume.limit, waitMs } : undefined;
   }
 
   #enter(max = 0): Exceeded | undefined {
     if (!this.#concurrency) return undefined;
-    this.#leave ??= this.#buckets.enter(this.#concurrency.name, max);
-    return this.#leave ? undefined : { rule: this.#concurrency.rule, waitMs: 0 };
+    const { name, rule, limit } = this.#concurrency;
+    this.#leave ??= this.#buckets.enter(name, max);
+    return this.#leave ? undefined : { rule, limit, waitMs: 0 };
   }
 
   #count(): Exceeded | undefined {
@@ -217,7 +242,7 @@ export class LimitTicket {
     const maxMs = limit.burst * (costMs + 1e-6);
     const waitMs = this.#buckets.charge(name, costMs, maxMs) - maxMs;
     this.#isCounted = waitMs <= 0;
-    return this.#isCounted ? undefined : { rule, waitMs };
+    return this.#isCounted ? undefined : { rule, limit, waitMs };
   }
 }
 

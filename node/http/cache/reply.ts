@@ -18,6 +18,8 @@ export interface Reply {
   readonly source: Source;
   /** Set if no cache behind this PoP may store it, whatever the origin and the rules say. */
   readonly isPrivate?: boolean;
+  /** What the client of this PoP's own error can do, as plain text without markup. */
+  readonly advice?: string | undefined;
   /** Replaces the Age in `fields`, seconds. */
   readonly age?: number | undefined;
   /** When the origin sent a response that is not stored as a replica yet, demand ms. */

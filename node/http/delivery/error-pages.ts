@@ -18,7 +18,7 @@ const ADVICE: Readonly<Record<number, string>> = {
 };
 
 /** It repeats nothing of the request, and loads nothing. */
-function plainPage(status: number, code = ''): string {
+function plainPage({ status, advice: own, source }: Reply): string {
   const title = `${status} ${STATUS_CODES[status] ?? 'Error'}`;
   const advice =
     status >= 500 ? 'This site is not available right now. Please try again later.' : ADVICE[status];
@@ -30,8 +30,8 @@ function plainPage(status: number, code = ''): string {
 <title>${title}</title>
 <body style="font: 1rem/1.5 system-ui, sans-serif; max-width: 36rem; margin: 20vh auto; padding: 0 1rem">
 <h1>${title}</h1>
-<p>${advice ?? 'This request cannot be served.'}</p>
-<small>${code}</small>
+<p>${own ?? advice ?? 'This request cannot be served.'}</p>
+<small>${source.error ?? ''}</small>
 `;
 }
 
@@ -51,7 +51,7 @@ export function withErrorPage(
   const pages = resolved?.effectiveRules.settings.errorPages;
   const own = pages?.[status] ?? pages?.[`${Math.floor(status / 100)}xx`];
   if (!own && !responder && !source.error) return reply;
-  const page = own ? own.replace(/\$status\b/g, String(status)) : plainPage(status, source.error);
+  const page = own ? own.replace(/\$status\b/g, String(status)) : plainPage(reply);
   return {
     status,
     fields: [

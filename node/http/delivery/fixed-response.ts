@@ -1,9 +1,14 @@
 import { STATUS_CODES } from 'node:http';
 import { type Action, locationOf, queryOf } from '../../../protocol/sites/actions.ts';
+import { bytes, counted, span } from '../../platform/terminal.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { Exceeded } from '../admission/rule-limits.ts';
 import { ownReply, type Reply } from '../cache/reply.ts';
 import type { Fields } from '../semantics/fields.ts';
+
+/** Longest wait for a `rate` that needs no explanation, ms. */
+const MOMENT_MS = 60_000;
+const SHARERS = { client: 'your address', network: 'your network', rule: 'all clients together' };
 
 type Responding = Extract<Action, { kind: 'respond' }>;
 
@@ -30,17 +35,30 @@ function typeOf(body: string): string {
   return `text/${/^\s*</.test(body) ? 'html' : 'plain'}; charset=utf-8`;
 }
 
-/** Returns the reply to a request that exceeds a limit of a rule. */
-export function replyAboveLimit({ rule, waitMs }: Exceeded): Reply {
-  return errorReply({ kind: 'respond', rule, status: 429 }, [
-    ['retry-after', String(Math.max(1, Math.ceil(waitMs / 1000)))],
+/** Returns the reply to a request that exceeds a limit of a rule. `now` is Unix ms. */
+export function replyAboveLimit(exceeded: Exceeded, now: number): Reply {
+  const fields: Fields = [
+    ['retry-after', String(Math.max(1, Math.ceil(exceeded.waitMs / 1000)))],
     ['cache-control', 'no-store'],
-  ]);
+  ];
+  return errorReply(
+    { kind: 'respond', rule: exceeded.rule, status: 429 },
+    fields,
+    adviceAbove(exceeded, now),
+  );
 }
 
-function errorReply(action: Responding, own: Fields): Reply {
+/** Names a limit and its end, unless the client need only wait a moment. */
+function adviceAbove({ limit, waitMs }: Exceeded, now: number): string | undefined {
+  if ('responses' in limit || ('requests' in limit && waitMs <= MOMENT_MS)) return undefined;
+  const amount = 'bytes' in limit ? bytes(limit.bytes) : counted(limit.requests, 'request');
+  const end = new Date(1000 * Math.ceil((now + waitMs) / 1000)).toUTCString();
+  return `The limit of ${amount} in ${span(limit.periodMs)} for ${SHARERS[limit.by]} is used up. Try again after ${end}.`;
+}
+
+function errorReply(action: Responding, own: Fields, advice?: string): Reply {
   const { status } = action;
   const fields: Fields = [...own, ['content-type', 'text/plain; charset=utf-8']];
-  const text = `${status} ${STATUS_CODES[status] ?? 'Error'}\n`;
-  return ownReply({ status, fields, text }, { kind: 'none', action });
+  const text = `${status} ${STATUS_CODES[status] ?? 'Error'}\n${advice ? `${advice}\n` : ''}`;
+  return { ...ownReply({ status, fields, text }, { kind: 'none', action }), advice };
 }

@@ -101,6 +101,7 @@ it.each([
   ['100mb/s', '"12.5MB/s"'],
   ['1.000GB', '"1000GB"'],
   ['+2M', '"60d"'],
+  ['1TB/m', '"1TB/30d"'],
 ])('proposes for %s what was probably meant', (typed, meant) => expect(unitWarning(typed)).toContain(meant));
 
 it('warns of the unit of an option', async () => {

@@ -5,6 +5,8 @@ import { readSite } from '../../../node/cluster/site-toml.ts';
 import { Clients } from '../../../node/http/admission/client.ts';
 import { bucketTable, RuleBuckets } from '../../../node/http/admission/rule-buckets.ts';
 import { type LimitTicket, RuleLimits } from '../../../node/http/admission/rule-limits.ts';
+import { withErrorPage } from '../../../node/http/delivery/error-pages.ts';
+import { replyAboveLimit } from '../../../node/http/delivery/fixed-response.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import { featuresOf } from '../../../protocol/cluster/charter/features.ts';
 import { concurrency, rate, speed, volume } from '../../../protocol/cluster/charter/limits.ts';
@@ -33,7 +35,7 @@ function limited(rule: Omit<Rule, 'name'>) {
     const limits = new RuleLimits(clock);
     limits.buckets.share({ table, thread, offsetMs: 0 });
     return (address = ADDRESS, site = 'www') =>
-      limits.ticketFor(site as SiteId, limiters, clients.ofAddress(address));
+      limits.ticketFor({ id: site as SiteId }, limiters, clients.ofAddress(address));
   };
   return { time, table, one: threadOf(0), other: threadOf(1) };
 }
@@ -225,4 +227,43 @@ it('forgets paid rates before a volume whose period still runs, when the table i
   ms += 12 * HOUR;
   for (let client = 0; client < 1 << 19; client += 1) buckets.charge(`rate ${client}`, 100);
   expect(buckets.chargePeriod('volume', 18 * HOUR, 24 * HOUR)).toBe(12 * HOUR);
+});
+
+describe('A spent volume', () => {
+  const clock: Clock = { now: () => 0, monotonic: () => 0, after: () => () => undefined };
+  const volume = '1MiB/d';
+  function take(limits: RuleLimits, written: readonly Omit<Rule, 'name'>[]) {
+    const rules = written.map((rule, at) => ({ name: `rule-${at + 1}`, ...rule }));
+    const limiters = limitersUnder(written) ?? {};
+    const ticket = limits.ticketFor({ id: 'www' as SiteId, rules }, limiters, clients.ofAddress(ADDRESS));
+    const exceeded = ticket.take();
+    if (!exceeded) ticket.sent(2 ** 20);
+    return exceeded;
+  }
+
+  it.each([
+    ['an exemption comes before it', [{ from: ['10.0.0.0/8'], volume: false }, { volume }], true],
+    ['it gets an exception', [{ from: ['!10.0.0.0/8'], volume }], true],
+    ['another limit comes before it', [{ path: ['/iso/*'], volume: '5GiB/d' }, { volume }], true],
+    ['its limit changes', [{ volume: '2MiB/d' }], false],
+  ])('of an unnamed rule is reset only by a new limit, when %s', (_, rules, isSpent) => {
+    const limits = new RuleLimits(clock);
+    expect(take(limits, [{ volume }])).toBeUndefined();
+    expect(take(limits, rules) !== undefined).toBe(isSpent);
+  });
+
+  it('of one unnamed rule does not count for another with the same limit', () => {
+    const limits = new RuleLimits(clock);
+    take(limits, [{ path: ['/'], volume }, { volume }]);
+    expect(take(limits, [{ path: ['/iso/*'], volume }, { volume }])).toBeUndefined();
+  });
+
+  it.each(['text/html', '*/*'])('is named with its end for a client that accepts %s', (accept) => {
+    const limits = new RuleLimits(clock);
+    take(limits, [{ volume }]);
+    const reply = replyAboveLimit(take(limits, [{ volume }])!, Date.UTC(2027, 0, 1));
+    expect(String(withErrorPage(reply, { rawHeaders: ['accept', accept] }, undefined).body.whole)).toContain(
+      'The limit of 1.00 MiB in 1 d for your address is used up. Try again after Sat, 02 Jan 2027 00:00:00 GMT.',
+    );
+  });
 });
