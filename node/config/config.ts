@@ -138,9 +138,7 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
       try {
         value = spec.kind.parse(raw, base);
       } catch (error) {
-        // A URL may contain a password.
-        const shown = typeof raw === 'string' ? raw.replace(/(^|\/\/)[^/]*:.*@/, '$1…@') : raw;
-        problems.push({ key: path, from, value: shown, remedy: error instanceof Error ? error.message : '' });
+        problems.push({ key: path, from, value: raw, remedy: error instanceof Error ? error.message : '' });
         continue;
       }
     }
@@ -234,7 +232,15 @@ interface Problem {
   readonly remedy: string;
 }
 
-function invalid(problems: readonly Problem[]): PresageError {
+/** Hides a password in a URL, and one that was typed in place of the name of its file. */
+function withoutPassword(key: string, value: unknown): unknown {
+  if (key.endsWith('.secret') && value !== undefined) return '…';
+  if (Array.isArray(value)) return value.map((entry) => withoutPassword(key, entry));
+  return typeof value === 'string' ? value.replace(/(^|\/\/)[^/]*:.*@/, '$1…@') : value;
+}
+
+function invalid(found: readonly Problem[]): PresageError {
+  const problems = found.map((one) => ({ ...one, value: withoutPassword(one.key, one.value) }));
   const lines = problems.map(({ key, from, value, remedy }) => {
     const shown = JSON.stringify(value)?.slice(0, 120) ?? 'nothing';
     return `${key} = ${shown} (from ${from}): ${remedy}`;

@@ -452,7 +452,7 @@ export const KEYS = {
   'proxy.except': key(
     KINDS.exceptions,
     [],
-    'Hosts that are reached without the proxy, besides localhost and loopback addresses: names, patterns such as "*.internal", and networks, which cover only URLs with an address.',
+    'Hosts that are reached without the proxy, besides localhost and loopback addresses: names, patterns such as "*.internal", ".internal" for a domain with all names below it, and networks, which cover only URLs with an address.',
   ),
   'secrets.directory': optional(
     KINDS.path,

@@ -137,8 +137,8 @@ const parseDomain = (raw: unknown): string =>
 
 function parseException(raw: unknown): string {
   const entry = text(raw).toLowerCase();
-  if (/^[\d./]+$|:.*:/.test(entry)) return parseCidr(entry);
-  if (ZONE.test(entry.replace(/^\*\./, ''))) return entry.replace(/\.$/, '');
+  if (/^[\d./]+$|:.*:/.test(entry)) return parseCidr(entry.replace(/^\[(.*)\]$/, '$1'));
+  if (ZONE.test(entry.replace(/^\*?\./, ''))) return entry.replace(/\.$/, '');
   throw new Error(
     'expected a host such as "origin.internal" or "*.example.net", or a network such as "10.0.0.0/8"',
   );

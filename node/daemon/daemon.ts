@@ -173,6 +173,7 @@ async function build(wanted: Config, deps: DaemonDeps, clock: Clock, onClose: On
   });
   const telemetry = await openTelemetry(config, identity, world, onClose);
   const origins = openOrigins(config, world, telemetry.tracer, systemIo, openFilesLimit());
+  onClose('proxy', origins.proxyFaults.close);
   const reloadSecrets = () => origins.secrets.reload();
   process.on('SIGHUP', reloadSecrets);
   onClose('secrets', () => void process.off('SIGHUP', reloadSecrets));

@@ -13,6 +13,7 @@ import { openProxy, proxyOptionsOf } from '../http/origins/proxy-login.ts';
 import { Secrets, secretsDirectory } from '../http/origins/secrets.ts';
 import type { Io } from '../platform/io.ts';
 import type { OutgoingProxy } from '../platform/outgoing-proxy.ts';
+import { ProxyFaults } from './proxy-faults.ts';
 
 /** How long a skipped origin stays a problem without a further failure, real ms. A spare one gets no requests. */
 const REPORTED_MS = 5 * 60_000;
@@ -30,6 +31,7 @@ export interface Origins {
   readonly health: OriginHealth;
   readonly secrets: Secrets;
   readonly proxy: OutgoingProxy | undefined;
+  readonly proxyFaults: ProxyFaults;
   /** See `RehearsalDeps.openOrigin`. */
   openApart(): OriginClient;
   /** Returns the problems of the PoP with this name. */
@@ -76,6 +78,7 @@ export function openOrigins(
   const health = new OriginHealth(world);
   const secrets = new Secrets(secretsDirectory(config));
   const options = originOptions(config, openFiles);
+  const proxy = openProxy(options.proxy, secrets);
   const skipped = (origin: string): Problem[] => {
     const { isSkipped, failure } = health.of(origin);
     return isSkipped && failure && Math.abs(world.clock.now() - failure.at) < REPORTED_MS
@@ -93,7 +96,8 @@ export function openOrigins(
     client: createOrigin(options, { ...world, health, secrets, tracer, io }),
     health,
     secrets,
-    proxy: openProxy(options.proxy, secrets),
+    proxy,
+    proxyFaults: new ProxyFaults(proxy),
     openApart: () =>
       createOrigin(options, {
         clock: world.clock,

@@ -57,12 +57,12 @@ export interface Examined
   readonly clock: Clock;
   readonly clocks: Pick<Clocks, 'problems'>;
   readonly config: Config;
-  readonly failures: Pick<SiteFailures, 'changes' | 'problems'>;
+  readonly failures: Pick<SiteFailures, 'changes' | 'list' | 'problems'>;
   readonly identity: Identity;
   readonly incidents: Pick<Incidents, 'absentees' | 'problems'>;
   readonly measurements: Pick<Measurements, 'latest'>;
   readonly memory: Memory;
-  readonly origins: Pick<Origins, 'problems'>;
+  readonly origins: Pick<Origins, 'problems' | 'proxyFaults'>;
   readonly outages: Pick<Outages, 'list'>;
   readonly tokens: Pick<PurgeTokens, 'current'>;
   reloadProblems(): readonly Problem[];
@@ -73,7 +73,7 @@ export interface Examined
  * the disk hangs. The problems of consensus need the reply of the `forecaster`.
  */
 export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Problem[] {
-  return [
+  const found = [
     ...pop.failures.problems(),
     ...pop.clocks.problems(),
     ...charterProblems(pop),
@@ -100,7 +100,10 @@ export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Prob
     ...pop.certificates.problems(),
     ...pop.zones.problems,
     ...pop.routing.problems(pop.operator.charters.current()),
-  ].sort((a, b) => PROBLEM_CODES.indexOf(a.code) - PROBLEM_CODES.indexOf(b.code));
+  ];
+  return pop.origins.proxyFaults
+    .attribute(found, pop)
+    .sort((a, b) => PROBLEM_CODES.indexOf(a.code) - PROBLEM_CODES.indexOf(b.code));
 }
 
 /**

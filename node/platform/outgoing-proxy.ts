@@ -5,7 +5,7 @@ import { isIP, isIPv6, type LookupFunction, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { BroadcastChannel } from 'node:worker_threads';
-import { PresageError } from '../../protocol/core/errors.ts';
+import { codeOf, PresageError } from '../../protocol/core/errors.ts';
 import { addressBytes, networkSet } from '../../protocol/core/networks.ts';
 import { systemContext, trustSystem } from './authorities.ts';
 import { systemIo } from './io.ts';
@@ -32,9 +32,12 @@ const BUSY_STATUSES = new Set([429, 503]);
 /** The names and addresses by which each machine means itself. */
 const THIS_MACHINE = ['localhost', '*.localhost', '127.0.0.0/8', '::1', '0.0.0.0', '::'];
 
+/** What the threads of a PoP tell each other about the proxy. */
+type Topic = 'full' | 'tunnels';
+
 export interface ProxySettings {
   readonly url: string;
-  /** Hosts that are reached directly: names, `*.` before a domain, addresses and networks. */
+  /** Hosts that are reached directly: names, `*.` before a domain, `.` before one that counts itself too, addresses and networks. */
   readonly except: readonly string[];
 }
 
@@ -52,6 +55,18 @@ export class ProxyError extends PresageError {
   constructor(message: string, proxyStatus: string, cause?: unknown) {
     super('ORIGIN_UNREACHABLE', message, { proxyStatus }, cause);
   }
+
+  /** Whether the proxy works, and has answered that it cannot reach the server. */
+  get isOfServer(): boolean {
+    return this.data.proxyStatus === 'destination_unavailable' && this.cause === undefined;
+  }
+}
+
+/** How a request for a tunnel has ended. `fault` is the message of a `ProxyError` for which the server is not to blame. */
+export interface TunnelOutcome {
+  readonly host: string;
+  readonly port: number;
+  readonly fault: string | undefined;
 }
 
 export const hostOf = ({ hostname }: URL): string => hostname.replace(/^\[|\]$/g, '');
@@ -66,12 +81,16 @@ export class OutgoingProxy {
   /** Number of requests for a tunnel that have waited for `STUCK_MS`. */
   #stuck = 0;
   #reminder: NodeJS.Timeout | undefined;
+  /** Whether the proxy had taken the last connection that has ended without its answer. */
+  #isAccepting = true;
 
   constructor({ url, except }: ProxySettings, login?: ProxyLogin) {
     const isNetwork = (entry: string) => isIP(entry.split('/')[0] ?? '') !== 0;
     this.url = new URL(url);
     this.#login = login;
-    const direct = [...THIS_MACHINE, ...except];
+    const direct = [...THIS_MACHINE, ...except].flatMap((entry) =>
+      entry.startsWith('.') ? [entry.slice(1), `*${entry}`] : entry,
+    );
     this.#names = direct.filter((entry) => !isNetwork(entry));
     this.#isInNetworks = networkSet(direct.filter(isNetwork));
   }
@@ -87,15 +106,31 @@ export class OutgoingProxy {
 
   /** Calls `closeIdle` whenever the proxy seems full to any thread. Returns a function that ends this. */
   whenFull(closeIdle: () => void): () => void {
-    const channel = this.#channel();
-    channel.onmessage = closeIdle;
-    channel.unref();
-    return () => channel.close();
+    return this.#listen('full', closeIdle);
+  }
+
+  /** Calls `ended` for the tunnels that any thread requests. Returns a function that ends this. */
+  watchTunnels(ended: (outcome: TunnelOutcome) => void): () => void {
+    return this.#listen('tunnels', (message) => ended(message as TunnelOutcome));
   }
 
   /** Returns a connection to a host. Throws `ORIGIN_UNREACHABLE`, `ORIGIN_SECRET`, or the reason of `signal`. */
-  async tunnel(host: string, port: number, signal: AbortSignal, mayRenew = true): Promise<Socket> {
-    const target = `${isIPv6(host) ? `[${host}]` : host}:${port}`;
+  async tunnel(host: string, port: number, signal: AbortSignal): Promise<Socket> {
+    const report = (fault?: string) => this.#post('tunnels', { host, port, fault } satisfies TunnelOutcome);
+    try {
+      const socket = await this.#open(`${isIPv6(host) ? `[${host}]` : host}:${port}`, signal);
+      report();
+      return socket;
+    } catch (error) {
+      if (error instanceof ProxyError) report(error.isOfServer ? undefined : error.message);
+      else if (signal.aborted && codeOf(signal.reason) === 'ORIGIN_TIMEOUT')
+        // A proxy that has taken the connection may be waiting for the server.
+        report(this.#isAccepting ? undefined : this.#failure('accepts no connection'));
+      throw error;
+    }
+  }
+
+  async #open(target: string, signal: AbortSignal, mayRenew = true): Promise<Socket> {
     const login = this.#login?.read();
     const [status, socket] = await this.#connectWithRoom(target, login, signal);
     if (status >= 200 && status < 300) {
@@ -106,7 +141,7 @@ export class OutgoingProxy {
     // Tinyproxy answers a wrong password with 401.
     if (status !== 407 && status !== 401) throw refusalOf(status, target);
     if (login !== undefined && this.#login?.refused(login) && mayRenew)
-      return this.tunnel(host, port, signal, false);
+      return this.#open(target, signal, false);
     const remedy = login === undefined ? 'set proxy.secret' : 'correct the file of proxy.secret';
     throw new ProxyError(
       `the proxy demands another login (status ${status}): ${remedy}`,
@@ -114,15 +149,24 @@ export class OutgoingProxy {
     );
   }
 
-  #channel(): BroadcastChannel {
-    return new BroadcastChannel(`full proxy ${this.url.origin}`);
+  #failure(how: string): string {
+    return `the proxy ${this.url.origin} ${how}: check it, and proxy.url`;
   }
 
-  readonly #reportFull = (): void => {
-    const channel = this.#channel();
-    channel.postMessage(undefined);
+  #listen(topic: Topic, receive: (message: unknown) => void): () => void {
+    const channel = new BroadcastChannel(`${topic} ${this.url.origin}`);
+    channel.onmessage = ({ data }) => receive(data);
+    channel.unref();
+    return () => channel.close();
+  }
+
+  #post(topic: Topic, message?: TunnelOutcome): void {
+    const channel = new BroadcastChannel(`${topic} ${this.url.origin}`);
+    channel.postMessage(message);
     channel.close();
-  };
+  }
+
+  readonly #reportFull = (): void => this.#post('full');
 
   /** Like `#connect`, but idle tunnels make room if the proxy is slow, or turns the request away. */
   async #connectWithRoom(
@@ -178,6 +222,8 @@ export class OutgoingProxy {
       // Name the proxy, or Node would check its certificate against the Host of the tunnel.
       ...(isSecure && { secureContext: systemContext(), servername: isIP(host) ? '' : host }),
     });
+    let isAccepted = false;
+    request.once('socket', (socket) => socket.once('connect', () => (isAccepted = true)));
     request.on('error', ignore).end();
     try {
       const [{ statusCode = 0 }, socket, early] = (await once(request, 'connect', { signal })) as [
@@ -193,11 +239,11 @@ export class OutgoingProxy {
       }
       return [statusCode, socket];
     } catch (error) {
+      this.#isAccepting = isAccepted;
       request.destroy();
       signal.throwIfAborted();
       const { code, message } = error as NodeJS.ErrnoException;
-      const text = `the proxy ${this.url.origin} fails with ${code ?? message}: check it, and proxy.url`;
-      throw new ProxyError(text, 'destination_unavailable', error);
+      throw new ProxyError(this.#failure(`fails with ${code ?? message}`), 'destination_unavailable', error);
     }
   }
 }

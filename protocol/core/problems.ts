@@ -28,6 +28,12 @@ const KINDS = {
       'The clock differs by more than 30 s from most peers and origins, or steadily by more than 2 s in a cluster.',
     effect: 'Responses, signed URLs and certificates may expire too early or too late.',
   },
+  PROXY_FAILING: {
+    meaning:
+      'The outgoing proxy is down, or refuses the tunnel to an origin. That origin is then not blamed.',
+    effect: 'Requests fail unless a PoP has a response that may still be served.',
+    isUnlisted: true,
+  },
   ORIGIN_DOWN: {
     meaning: 'The origin of a site does not respond, or stale responses are served instead of its errors.',
     subject: 'site',
@@ -265,6 +271,10 @@ export type ProblemCode = keyof typeof KINDS;
 /** All kinds of problems of a PoP, in the order in which it lists them. `docs/reference/problems.md` is generated from this table. */
 export const PROBLEMS: Readonly<Record<ProblemCode, ProblemKind>> = KINDS;
 export const PROBLEM_CODES = Object.keys(KINDS) as ProblemCode[];
+
+/** Whether a problem keeps requests from an origin. */
+export const isOutage = ({ code }: Pick<Problem, 'code'>): boolean =>
+  code === 'ORIGIN_DOWN' || code === 'PROXY_FAILING';
 
 /** Reads a code from another release. */
 export const problemCodeOf = (name: string): ProblemCode =>

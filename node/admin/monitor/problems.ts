@@ -1,4 +1,4 @@
-import { PROBLEMS } from '../../../protocol/core/problems.ts';
+import { isOutage, PROBLEMS } from '../../../protocol/core/problems.ts';
 import { CANNOT_FOLLOW } from '../../p2p/network/incompatibility.ts';
 import { counted, decimal, span } from '../../platform/terminal.ts';
 import { listed } from '../../platform/wording.ts';
@@ -52,10 +52,10 @@ export function clusterProblems(
   return [
     ...failingSites(pops, now).map((failing) => failure(failing, pops.length)),
     // Other PoPs stand in for a lost one, but nothing stands in for an origin.
-    ...warnings(causes.filter(({ code }) => code === 'ORIGIN_DOWN')),
+    ...warnings(causes.filter(isOutage)),
     ...(isIsolated(pops) ? [isolation(lost, self, quorum)] : losses),
     ...incompatible.map(leftBehind),
-    ...warnings(causes.filter(({ code }) => code !== 'ORIGIN_DOWN')),
+    ...warnings(causes.filter((cause) => !isOutage(cause))),
     ...running.filter((pop) => pop.isSilent && !incompatible.includes(pop)).map(silence),
     ...pops.filter(({ isIndirect }) => isIndirect).map((pop) => brokenLink(pop, self)),
     ...pops.filter(({ state }) => state === 'drained').map((pop) => maintenance(pop, now)),
@@ -174,7 +174,7 @@ export function headlineOf(
     const more = problems.length > 1 ? ` See also ${counted(problems.length - 1, 'more row')} below.` : '';
     // These leave open what clients get.
     const isOpen = pops.some(({ report }) =>
-      report?.problems.some(({ code }) => code === 'NO_SITE' || code === 'ORIGIN_DOWN'),
+      report?.problems.some((one) => one.code === 'NO_SITE' || isOutage(one)),
     );
     const effect = `${isOpen || isIsolated(pops) ? '' : NO_SITE_FAILS}${more}`.trim();
     // The TLS handshake between PoPs fails if their clocks differ by more than an hour.

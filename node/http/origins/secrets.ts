@@ -56,7 +56,7 @@ export class Secrets {
 
   /** Throws `ORIGIN_SECRET`. */
   valueOf({ kind, secret }: SecretName): string {
-    const value = this.#values.get(secret) ?? this.#read(secret);
+    const value = this.#values.get(secret) ?? this.#read({ kind, secret });
     const [form, description] = FORMS[kind];
     if (!form.test(value)) throw unusable(secret, 'is malformed', `write one line with ${description}`);
     this.#values.set(secret, value);
@@ -66,7 +66,7 @@ export class Secrets {
   /** Reads the file of a secret again, and returns whether it has a usable value other than `used`. */
   isRenewed({ kind, secret }: SecretName, used: string): boolean {
     try {
-      const value = this.#read(secret);
+      const value = this.#read({ kind, secret });
       if (FORMS[kind][0].test(value)) this.#values.set(secret, value);
     } catch {
       // The file is being replaced, and the old value may still be good.
@@ -118,9 +118,15 @@ export class Secrets {
     }
   }
 
-  #read(secret: string): string {
-    if (this.#directory === undefined)
-      throw unusable(secret, 'is missing', 'set secrets.directory to the directory with its file');
+  #read({ kind, secret }: SecretName): string {
+    // Do not repeat a value of proxy.secret that names no file, because it may be the password itself.
+    const missing = (remedy: string, ofProxy = remedy) =>
+      kind === 'proxy'
+        ? new SecretError(
+            problem('SECRET_UNUSABLE', 'the file of proxy.secret is missing', ofProxy, 'proxy.secret'),
+          )
+        : unusable(secret, 'is missing', remedy);
+    if (this.#directory === undefined) throw missing('set secrets.directory to the directory with its file');
     const file = join(this.#directory, secret);
     try {
       const stats = statSync(file);
@@ -131,7 +137,10 @@ export class Secrets {
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException;
       throw code === 'ENOENT'
-        ? unusable(secret, 'is missing', `write it to ${file}`)
+        ? missing(
+            `write it to ${file}`,
+            `write USER:PASSWORD to a file in ${this.#directory}, and set proxy.secret to its name`,
+          )
         : unusable(secret, `cannot be read (${code})`, `let the daemon's user read ${file}`);
     }
   }

@@ -10,6 +10,7 @@ import { PurgeTokens } from '../../../node/cluster/purge-tokens.ts';
 import { loadConfig } from '../../../node/config/config.ts';
 import type { OnClose } from '../../../node/daemon/pop.ts';
 import { findProblems } from '../../../node/daemon/problems.ts';
+import { ProxyFaults } from '../../../node/daemon/proxy-faults.ts';
 import { openPurgeLog } from '../../../node/daemon/purging.ts';
 import { openSignals } from '../../../node/daemon/signals.ts';
 import { MetricsRegistry } from '../../../node/platform/metrics.ts';
@@ -41,7 +42,7 @@ export async function openServices(simulated: SimulatedPop, onClose: OnClose) {
     clocks: new Clocks(world.clock, pop.edge.witness.originClock),
     failures: new SiteFailures({ ...pop, clock: world.clock }),
     memory: simulated.machine.memory,
-    origins: { problems: () => [] },
+    origins: { problems: () => [], proxyFaults: new ProxyFaults(undefined) },
     outages: { list: () => [] },
     reloadProblems: () => [],
     tokens: new PurgeTokens(config.dataDir),

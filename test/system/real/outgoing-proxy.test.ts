@@ -161,6 +161,9 @@ describe.runIf(installed('tinyproxy', 'openssl'))('two PoPs behind Tinyproxy', {
     const cookie = { cookie: 'a=1', authorization: 'Basic eA==' };
     for (let round = 0; round < 4; round += 1) expect((await get(0, 'closed', '/', cookie)).status).toBe(502);
     expect((await get(1, 'closed', '/', cookie)).status).toBe(200);
+    await expect
+      .poll(problems, PATIENTLY)
+      .toContain(`the proxy answers CONNECT ${MACHINE}:${closed} with 403`);
   });
 
   it('takes the requests that HTTP threads pass on', async () => {

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { Problem } from '../../../../protocol/core/problems.ts';
+import { isOutage, type Problem } from '../../../../protocol/core/problems.ts';
 import { counted, span } from '../../../platform/terminal.ts';
 import { asSentence, listed } from '../../../platform/wording.ts';
 import { instant, list, text } from './fields.ts';
@@ -8,7 +8,7 @@ export const NO_SITE_FAILS = 'No site fails.';
 
 /** Returns the sentence with which `status` and `doctor` begin if no site fails yet, but an origin does. */
 export function originLine(problems: readonly Pick<Problem, 'code' | 'what'>[]): string | undefined {
-  const down = problems.find(({ code }) => code === 'ORIGIN_DOWN');
+  const down = problems.find(isOutage);
   return down && asSentence(down.what);
 }
 
