@@ -59,7 +59,7 @@ export function createEdge(
 ): Edge {
   const { clock, demand, random, log, metrics } = world;
   const { store, sites, names, operator, geography, peers, puller, audience } = pop;
-  const { origin, memory, files, yieldTurn } = pop.platform;
+  const { origin, memory, files, loop, yieldTurn } = pop.platform;
   const { replicas: index, blobs } = store;
   const { fetchTimes, streams } = pop;
   const { purges } = store;
@@ -94,6 +94,7 @@ export function createEdge(
     yieldTurn,
     memory,
     files,
+    loop,
     random,
     site: (host) => sites.ofHost(host),
     leaseIssuer: pop.fronts.own,

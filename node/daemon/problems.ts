@@ -82,6 +82,7 @@ export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Prob
     ...hiddenOutages(pop.outages.list(), pop.measurements.latest.downSites, pop.clock.now()),
     ...pop.incidents.problems(),
     ...resourceProblems(pop),
+    ...pop.edge.shortages.problems(pop.clock.monotonic()),
     ...archiveProblems(pop),
     ...documentProblems(pop),
     ...versionProblems(pop),

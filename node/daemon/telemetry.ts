@@ -30,7 +30,7 @@ export async function openTelemetry(
   return {
     tracer,
     recorder: {
-      around: (head, serve) => (traces ? traces.around(head, serve) : serve()),
+      around: (head, startedAt, serve) => (traces ? traces.around(head, startedAt, serve) : serve()),
       finished(request) {
         count(request);
         accessLog?.write(request);

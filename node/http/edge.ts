@@ -1,5 +1,6 @@
 import type { RequestSample } from '../../protocol/admin/canary/sample.ts';
 import type { ResponseCounts } from '../../protocol/admin/monitoring/response-counts.ts';
+import type { Shortages } from '../../protocol/admin/monitoring/shortages.ts';
 import type { KnownUrls } from '../../protocol/admin/rehearsal/known-urls.ts';
 import type { SiteId } from '../../protocol/core/ids.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
@@ -28,6 +29,7 @@ import { Slices } from './fills/slices/slices.ts';
 import { type ListenerGroup, Listeners } from './listeners/listeners.ts';
 import { type FindEncoded, MemoryHits } from './memory-hits.ts';
 import type { HttpRequest, HttpResponse } from './messages/messages.ts';
+import { Stopwatch } from './messages/stopwatch.ts';
 import { Misses } from './misses/misses.ts';
 import { EarlyHints } from './prefetch/early-hints.ts';
 import { ListedFiles } from './prefetch/listed-files.ts';
@@ -82,6 +84,7 @@ export class Edge {
   readonly core: EdgeCore;
   /** Counts all responses, also those of HTTP threads. */
   readonly responses: ResponseCounts;
+  readonly shortages: Shortages;
   readonly sample: RequestSample;
   readonly knownUrls: KnownUrls;
   readonly witness: SiteObserver;
@@ -127,6 +130,7 @@ export class Edge {
     this.checks = checks;
     const reports = new Reports(context, this.#ahead, checks);
     this.responses = reports.responses;
+    this.shortages = reports.shortages;
     this.sample = reports.sample;
     this.sample.countryOf = clients.countryOf;
     this.knownUrls = reports.knownUrls;
@@ -209,7 +213,11 @@ export class Edge {
 
   /** Serves one request from any kind of connection. */
   readonly handle = (message: HttpRequest, response: HttpResponse, onAdmitted?: OnAdmitted): void =>
-    handle(this.#parts, { message, response }, onAdmitted);
+    handle(
+      this.#parts,
+      { message, response, stopwatch: new Stopwatch(this.#parts.context.deps, message.arrival) },
+      onAdmitted,
+    );
 
   /**
    * Reports the open listeners. They determine the port in redirects, and the scheme of the first background requests.

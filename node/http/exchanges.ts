@@ -13,6 +13,7 @@ import type { EdgeContext } from './cache/context.ts';
 import type { PendingLease } from './cache/lease-issuer.ts';
 import { type ClientChannel, sendInterim } from './delivery/delivery.ts';
 import { type HttpRequest, hasBody } from './messages/messages.ts';
+import { demandTimeOf } from './messages/stopwatch.ts';
 import { isGrpcCall } from './proxy/grpc.ts';
 import { isEventStream } from './semantics/media-types.ts';
 
@@ -86,26 +87,27 @@ export class Exchanges {
     admitted: Admitted,
     channel: ClientChannel,
     serve: (exchange: OpenExchange) => Promise<void>,
-    refuse: (refusal: Refusal, pendingLease: PendingLease | undefined, startedAt: number) => void,
+    refuse: (refusal: Refusal, pendingLease: PendingLease | undefined) => void,
   ): Promise<void> {
-    const { clock, leaseIssuer } = this.#context.deps;
+    const { leaseIssuer } = this.#context.deps;
     const { client, request } = admitted;
-    const startedAt = clock.monotonic();
     const pendingLease = request.isFromFront
       ? leaseIssuer?.issue(channel.message, channel.response, sharedKey(admitted))
       : undefined;
     const serial = this.#serial++;
     let exchange: OpenExchange | undefined;
     try {
-      exchange = this.#begin(admitted, channel, pendingLease, startedAt);
+      exchange = this.#begin(admitted, channel, pendingLease);
       this.#open.set(serial, exchange);
       const { turn, signal } = exchange.permit;
       if (turn) await turn;
       if (!signal.aborted) await serve(exchange);
     } catch (failure) {
       const error = coded(failure);
-      this.quotas.refuse(error.code, () =>
-        refuse({ kind: 'refused', client, error, request }, pendingLease, startedAt),
+      this.quotas.refuse(
+        error.code,
+        () => refuse({ kind: 'refused', client, error, request }, pendingLease),
+        channel.stopwatch,
       );
     } finally {
       this.#open.delete(serial);
@@ -120,9 +122,8 @@ export class Exchanges {
   /** Throws `HTTP_LIMITED`. */
   #begin(
     admitted: Admitted,
-    { message, response }: ClientChannel,
+    { message, response, stopwatch }: ClientChannel,
     pendingLease: PendingLease | undefined,
-    startedAt: number,
   ): OpenExchange {
     const { kind, client, request, resolved, bypass, action, signIn } = admitted;
     const { limits, deps, hintedAt } = this.#context;
@@ -135,7 +136,7 @@ export class Exchanges {
       bypass,
       action,
       signIn,
-      permit: this.quotas.admit(client, kindOf(request.method), announcesStream(request)),
+      permit: this.quotas.admit(client, kindOf(request.method), announcesStream(request), stopwatch),
       hasBody: hasBody(message),
       pipeBody: (destination) => void message.pipe?.(destination),
       interim(status, fields) {
@@ -146,8 +147,9 @@ export class Exchanges {
       message,
       response,
       pendingLease,
-      at: deps.demand.now(),
-      startedAt,
+      stopwatch,
+      at: demandTimeOf(deps, stopwatch.startedAt),
+      startedAt: stopwatch.startedAt,
     };
     response.on('close', exchange.permit.abandon);
     // Free the client's place when it leaves, or its next request would get 429 until a silent origin times out.

@@ -12,6 +12,7 @@ import { formOf } from './delivery/compression.ts';
 import { PreparedResponses } from './delivery/prepared-responses.ts';
 import { lacksParameters } from './delivery/redirected-query.ts';
 import type { PreparedResponse } from './messages/prepared-response.ts';
+import { type Arrival, heldFor } from './messages/stopwatch.ts';
 import type { Form } from './semantics/codings.ts';
 import { evaluate, type Precondition } from './semantics/validators.ts';
 
@@ -38,9 +39,9 @@ export class MemoryHits {
 
   /**
    * Returns the stored response that matches the request, and reports it as served. If its head is invalid, drops the
-   * replica, and the request continues as a miss.
+   * replica, and the request continues as a miss. `arrival` is set if it has waited.
    */
-  hit(requested: Admitted): PreparedResponse | undefined {
+  hit(requested: Admitted, arrival?: Arrival): PreparedResponse | undefined {
     const { deps, uplink } = this.#context;
     // Leave a front's request to the full path, because each response to it needs a lease of its own.
     if (
@@ -87,11 +88,12 @@ export class MemoryHits {
     stored.usedAt = now;
     deps.index.touch(replica);
     if (isPaced) uplink.book(bytes, startedAt);
-    this.#onServed(requested.client, requested, now, startedAt, {
+    this.#onServed(requested.client, requested, now, arrival?.at ?? startedAt, {
       status: response.status,
       bytes,
       size: replica.size,
       source: hitOn(stored),
+      waited: arrival && heldFor('processor', arrival, startedAt).waited,
     });
     return response;
   }

@@ -1,5 +1,7 @@
 import { RequestSample } from '../../protocol/admin/canary/sample.ts';
 import { NO_SITE, ResponseCounts } from '../../protocol/admin/monitoring/response-counts.ts';
+import { Shortages } from '../../protocol/admin/monitoring/shortages.ts';
+import type { Waited } from '../../protocol/admin/monitoring/waited.ts';
 import { KnownUrls } from '../../protocol/admin/rehearsal/known-urls.ts';
 import type { ErrorCode } from '../../protocol/core/errors.ts';
 import { isRefusal } from '../../protocol/core/origin-statuses.ts';
@@ -12,9 +14,10 @@ import type { OnServed, RequestRecorder } from './cache/observation.ts';
 import type { Reply, Sent } from './cache/reply.ts';
 import { isFromStore } from './cache/source.ts';
 import type { Checks } from './checks/checks.ts';
+import type { ClientChannel } from './delivery/delivery.ts';
 import type { OpenExchange } from './exchanges.ts';
 import type { PullBudget } from './fills/pull-budget.ts';
-import { type HttpRequest, hostOf } from './messages/messages.ts';
+import { hostOf } from './messages/messages.ts';
 import type { Prefetcher } from './prefetch/prefetcher.ts';
 import type { Refresher } from './prefetch/refresher.ts';
 import type { UsualScheme } from './prefetch/usual-scheme.ts';
@@ -36,8 +39,9 @@ export interface RequestObservers {
 
 /** Passes the source of each reply on: to the demand, the access log, the metrics, and the work ahead. */
 export class Reports {
-  recorder: RequestRecorder = { around: (_head, serve) => serve(), finished: () => undefined };
+  recorder: RequestRecorder = { around: (_head, _startedAt, serve) => serve(), finished: () => undefined };
   readonly responses = new ResponseCounts();
+  readonly shortages = new Shortages();
   readonly sample = new RequestSample();
   readonly knownUrls = new KnownUrls();
   readonly witness: SiteObserver;
@@ -65,7 +69,7 @@ export class Reports {
       ? this.#ahead.prefetcher.sending(exchange, exchange.at, chosen)
       : chosen;
     this.#context.noticeSidecar(exchange.resolved, { status: reply.status, headers: reply.fields });
-    this.witness.received(reply, exchange.startedAt);
+    this.witness.received(reply, this.#context.deps.clock.monotonic());
     return withWaitRecorded(
       this.#context,
       exchange,
@@ -85,6 +89,7 @@ export class Reports {
       fields: reply.fields,
       content: reply.content?.(sent),
       waitMs: headAt === undefined ? undefined : headAt - startedAt,
+      waited: exchange.stopwatch.read(),
     });
     this.#context.threads?.delivered(exchange, reply.source, bytes);
   }
@@ -93,12 +98,13 @@ export class Reports {
     const { deps, options } = this.#context;
     const { prefetcher, refresher, scheme } = this.#ahead;
     const { request, resolved } = requested;
-    const { status, bytes, source, count, weight, rule = source.action?.rule.name } = served;
+    const { status, bytes, source, waited, count, weight, rule = source.action?.rule.name } = served;
     const { kind, stored } = source;
     const now = deps.clock.monotonic();
     const durationMs = now - startedAt;
     const waitMs = served.waitMs ?? durationMs;
     this.responses.add(resolved.site.id, status, isFromStore(kind), bytes, waitMs, count);
+    if (waited) this.#countWaits(resolved.site.id, waited, count);
     if (kind === 'revalidated') this.responses.countRevalidation(resolved.site.id);
     // Skip the tap for a request with a weight: it comes from an HTTP thread, whose own tap has seen it.
     if (weight === undefined) this.#tap.served(client, requested, served, waitMs, now);
@@ -107,7 +113,7 @@ export class Reports {
     if (!isCacheable) this.sample.countUncacheable(resolved.site.id, count);
     const shareable = source.isReusable === true && !request.hasAuthorization && !resolved.signed;
     // Keep the sampling decision of an HTTP thread, if one has served the request.
-    const sampled = served.sampled ?? this.sample.weigh(startedAt);
+    const sampled = served.sampled ?? this.sample.weigh(now);
     if (sampled > 0 && !this.sample.isPaused) {
       const { method, host, target, secure, head } = request;
       const outcome = { status: kind === 'none' ? 0 : status, isCacheable, weight: sampled };
@@ -137,6 +143,7 @@ export class Reports {
       cache: kind,
       rules: rule === undefined ? resolved.effectiveRules.names : [rule],
       durationMs,
+      waited,
       mirrored,
       count,
     });
@@ -177,14 +184,20 @@ export class Reports {
   };
 
   /** Reports a refused request. `sent` is absent if not even the error could be sent. */
-  refused({ client, error }: Refusal, head: HttpRequest, sent: Sent | undefined, startedAt?: number): void {
+  refused(
+    { client, error }: Refusal,
+    { message: head, stopwatch }: ClientChannel,
+    sent: Sent | undefined,
+  ): void {
     const { deps } = this.#context;
     this.countRefusal(error.code);
     if (error.code === 'INTERNAL') deps.log.error('request failed', { reason: error.stack ?? error.message });
     if (!sent) return;
     const host = hostName(hostOf(head).toLowerCase());
     const site = deps.site(host)?.id;
-    const durationMs = startedAt === undefined ? 0 : deps.clock.monotonic() - startedAt;
+    const durationMs = deps.clock.monotonic() - stopwatch.startedAt;
+    const waited = stopwatch.read();
+    if (waited) this.#countWaits(site ?? NO_SITE, waited);
     this.responses.add(site ?? NO_SITE, sent.status, false, sent.bytes, durationMs);
     this.sample.countUncacheable(site ?? NO_SITE);
     const weight = this.sample.weigh(deps.clock.monotonic());
@@ -204,7 +217,7 @@ export class Reports {
         method: head.method ?? '',
         url: host.slice(host.lastIndexOf('@') + 1) + path,
         head,
-        served: { ...sent, source: { kind: 'none', error: error.code } },
+        served: { ...sent, source: { kind: 'none', error: error.code }, waited },
         waitMs: durationMs,
       },
       deps.clock.monotonic(),
@@ -219,6 +232,7 @@ export class Reports {
       bytes: sent.bytes,
       cache: 'none',
       durationMs,
+      waited,
       mirrored: false,
     });
   }
@@ -227,6 +241,11 @@ export class Reports {
     if (code === 'HTTP_TOO_LARGE') this.#context.limits.head.reject();
     if (code !== 'CANCELLED') this.#context.deps.metrics.count('edge_refused_total', { code });
   };
+
+  #countWaits(site: string, waited: Waited, times = 1): void {
+    this.responses.addWaits(site, waited, times);
+    this.shortages.add(waited, times, this.#context.deps.clock.monotonic());
+  }
 
   #isFirstUse(replica: Replica): boolean {
     if (replica.source === 'client' || this.#used.has(replica)) return false;

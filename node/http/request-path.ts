@@ -16,6 +16,7 @@ import type { Slices } from './fills/slices/slices.ts';
 import type { MemoryHits } from './memory-hits.ts';
 import type { ClientSocket } from './messages/messages.ts';
 import { PreparedResponse } from './messages/prepared-response.ts';
+import { during } from './messages/stopwatch.ts';
 import type { Misses } from './misses/misses.ts';
 import type { EarlyHints } from './prefetch/early-hints.ts';
 import type { Authorizer } from './proxy/authorizer.ts';
@@ -50,12 +51,13 @@ export function receive(
   head: Arrived,
   socket: ClientSocket,
   onAdmitted?: OnAdmitted,
+  arrival = head.arrival,
 ): PreparedResponse | AdmissionVerdict {
   // 1. Admit: who asks, for which resource, under which rules?
-  const verdict = admission.admit(head, socket);
+  const verdict = admission.admit(head, socket, arrival?.at);
   if (verdict.kind !== 'admitted') return verdict;
   // 2. Answer from memory.
-  const hit = memory.hit(verdict);
+  const hit = memory.hit(verdict, arrival);
   onAdmitted?.(verdict, hit !== undefined);
   return hit ?? verdict;
 }
@@ -63,21 +65,20 @@ export function receive(
 /** Serves a request from any kind of connection, in the main thread. */
 export function handle(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmitted): void {
   const { exchanges, delivery, reports } = parts;
-  const { message, response } = channel;
+  const { message, response, stopwatch } = channel;
   if (exchanges.mustWait(channel)) {
     handleInTurn(parts, channel, onAdmitted);
     return;
   }
   const received = response.begun
-    ? parts.admission.admit(message, message.socket, response.begun.arrivedAt)
+    ? parts.admission.admit(message, message.socket, stopwatch.startedAt)
     : ((message.received as AdmissionVerdict | undefined) ??
-      receive(parts, message, message.socket, onAdmitted));
-  const refuse = async (refusal: Refusal, pendingLease?: PendingLease, startedAt?: number) =>
+      receive(parts, message, message.socket, onAdmitted, stopwatch.arrival));
+  const refuse = async (refusal: Refusal, pendingLease?: PendingLease) =>
     reports.refused(
       refusal,
-      message,
+      channel,
       await delivery.refuse(refusal.error, channel, pendingLease, refusal.request),
-      startedAt,
     );
   if (received instanceof PreparedResponse) sendPrepared(received, response);
   else if (received.kind === 'answered') void delivery.send(ownReply(received.response), channel);
@@ -90,15 +91,21 @@ export function handle(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmi
   else {
     // 3. Wait for the client's turn.
     const run = () => exchanges.run(received, channel, (exchange) => serve(parts, exchange), refuse);
-    reports.recorder.around(message, run);
+    reports.recorder.around(message, stopwatch.startedAt, run);
   }
 }
 
 /** Serves a pipelined request once the earlier responses of its connection are complete, and have left their places. */
 function handleInTurn(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmitted): void {
-  channel.response.once('drain', async () => {
+  const { response, stopwatch } = channel;
+  const endWait = stopwatch.begin('client');
+  const closed = () => stopwatch.stop();
+  response.once('close', closed);
+  response.once('drain', async () => {
+    response.off('close', closed);
+    endWait();
     await parts.context.deps.yieldTurn();
-    if (!channel.response.destroyed) handle(parts, channel, onAdmitted);
+    if (!response.destroyed) handle(parts, channel, onAdmitted);
   });
 }
 
@@ -107,7 +114,9 @@ async function choose(parts: Parts, exchange: OpenExchange): Promise<Reply> {
   const { proxy, authorizer, hints } = parts;
   const { request, resolved, action } = exchange;
   if (action?.kind === 'respond') return fixedReply(resolved, action);
-  const exceeded = request.limits && (await request.limits.takePatiently(parts.context.deps.clock));
+  const exceeded =
+    request.limits &&
+    (await during(exchange.stopwatch, 'quota', request.limits.takePatiently(parts.context.deps.clock)));
   if (exceeded) return replyAboveLimit(exceeded, parts.context.deps.clock.now());
   if (takesHints(exchange)) await hints.send(exchange);
   if (exchange.bypass) {
@@ -131,7 +140,7 @@ async function read(parts: Parts, exchange: OpenExchange): Promise<Reply> {
   if (!found.reply || (found.stale && !(await misses.renewals.start(exchange, found.stale))))
     return misses.fetch(exchange, found);
   const hit = orElse(found.reply, () => misses.fetch(exchange, { why: found.why }));
-  return checks.sampled(exchange, hit, exchange.startedAt);
+  return checks.sampled(exchange, hit, parts.context.deps.clock.monotonic());
 }
 
 /** A miss may have to wait for its turn, and is then looked up again. Joining a fill needs no turn. */
@@ -158,7 +167,12 @@ const turnToFetch = (
   { request, permit }: Exchange,
   isStored = false,
 ): Promise<void> | undefined =>
-  exchanges.quotas.fetches.turn(permit.network, isStored ? 'cached' : kindOf(request.method), permit.signal);
+  exchanges.quotas.fetches.turn(
+    permit.network,
+    isStored ? 'cached' : kindOf(request.method),
+    permit.signal,
+    permit.stopwatch,
+  );
 
 function refuseTurn({ exchanges }: Parts, failure: unknown): never {
   if (failure === FLOODED) exchanges.quotas.fetches.limit.reject();
@@ -199,7 +213,7 @@ async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
   if (begun) exchange.request.limits?.resume();
   // Continue a file that an HTTP thread has begun to send. No other reply is possible, whatever has happened since.
   let next = begun
-    ? slices.rest(exchange, begun)
+    ? slices.rest(exchange, begun, exchange.at)
     : await hereOrElsewhere(parts, exchange, await choose(parts, exchange));
   for (;;) {
     const chosen = next;

@@ -17,6 +17,7 @@ export interface SharedSlots {
 interface Entry {
   readonly granted: () => void;
   readonly lines: Set<string>;
+  readonly share: number | undefined;
   /** The network that is charged for the slot. */
   holder: string | undefined;
 }
@@ -24,7 +25,7 @@ interface Entry {
 /**
  * Shares slots between networks. Waiting networks take turns, and each may hold only as many slots as remain free: half
  * if it is alone, a third if there are two. So slow requests of one network leave room for a newcomer (dynamic
- * thresholds, Choudhury and Hahne 1998). Any number of claims may wait.
+ * thresholds, Choudhury and Hahne 1998). A claim may state a fixed `share` instead. Any number of claims may wait.
  */
 export class FairQueue {
   readonly #slots: number;
@@ -48,20 +49,26 @@ export class FairQueue {
     return this.#waiting;
   }
 
-  hasSlotFor(network: string): boolean {
+  /** The most slots that one network holds. */
+  get mostHeld(): number {
+    return Math.max(0, ...this.#held.values());
+  }
+
+  hasSlotFor(network: string, share?: number): boolean {
     // Other threads wake no claim of this one, so they must never seem to hold all slots.
     const elsewhere = Math.min(this.#shared?.elsewhere() ?? 0, this.#slots >> 1);
-    return (this.#held.get(network) ?? 0) < this.#slots - this.#active - elsewhere;
+    const free = this.#slots - this.#active - elsewhere;
+    return free > 0 && (this.#held.get(network) ?? 0) < (share ?? free);
   }
 
   /** Returns a slot, or `undefined` if the network would have to wait. */
-  take(network: string): SlotClaim | undefined {
-    return this.hasSlotFor(network) ? this.claim(network, () => undefined) : undefined;
+  take(network: string, share?: number): SlotClaim | undefined {
+    return this.hasSlotFor(network, share) ? this.claim(network, () => undefined, share) : undefined;
   }
 
   /** Calls `granted` when the claim gets a slot, possibly immediately. */
-  claim(network: string, granted: () => void): SlotClaim {
-    const entry: Entry = { granted, lines: new Set(), holder: undefined };
+  claim(network: string, granted: () => void, share?: number): SlotClaim {
+    const entry: Entry = { granted, lines: new Set(), share, holder: undefined };
     this.#enter(entry, network);
     return {
       share: (other) => {
@@ -72,7 +79,7 @@ export class FairQueue {
   }
 
   #enter(entry: Entry, network: string): void {
-    if (this.hasSlotFor(network)) {
+    if (this.hasSlotFor(network, entry.share)) {
       this.#grant(entry, network);
       return;
     }
@@ -106,7 +113,7 @@ export class FairQueue {
     for (const [network, line] of this.#lines) {
       if (this.#active === this.#slots) return;
       const [next] = line;
-      if (!next || !this.hasSlotFor(network)) continue;
+      if (!next || !this.hasSlotFor(network, next.share)) continue;
       // Move the network to the end of the round.
       this.#lines.delete(network);
       this.#lines.set(network, line);

@@ -30,11 +30,8 @@ export interface GateRules {
 export interface Waiter {
   readonly network: string;
   readonly kind: Kind;
-  /** Time after which `expire` is called instead of `enter`, real ms. May be infinite. */
-  readonly patienceMs: number;
   /** Must take the room before it returns. */
   enter(): void;
-  expire(): void;
 }
 
 /** The waiters of one network, oldest first, each with the function that takes it out of the line. */
@@ -75,20 +72,15 @@ export class Gate {
     return this.#lines.get(kind)?.get(network)?.size ?? 0;
   }
 
-  /** Returns a function with which the waiter leaves. It returns false if the waiter has entered, expired or left. */
-  wait(waiter: Waiter): () => boolean {
-    const { network, kind, patienceMs } = waiter;
+  /** Returns a function with which the waiter leaves, unless it has entered. `waitInLine` adds a deadline. */
+  wait(waiter: Waiter): () => void {
+    const { network, kind } = waiter;
     const lines = this.#lines.get(kind) as Map<string, Line>;
     const line: Line = lines.get(network) ?? new Map();
-    const cancelDeadline = Number.isFinite(patienceMs)
-      ? this.#clock.after(patienceMs, () => leave() && waiter.expire())
-      : undefined;
-    const leave = (): boolean => {
-      if (!line.delete(waiter)) return false;
+    const leave = (): void => {
+      if (!line.delete(waiter)) return;
       if (line.size === 0) lines.delete(network);
       this.size -= 1;
-      cancelDeadline?.();
-      return true;
     };
     lines.set(network, line.set(waiter, leave));
     this.size += 1;

@@ -1,4 +1,5 @@
 import type { World } from '../../protocol/core/ports/world.ts';
+import { type LoopLag, LoopLagMonitor } from './loop-lag.ts';
 import { type Memory, MemoryMonitor } from './memory.ts';
 import { OpenFiles } from './open-files.ts';
 
@@ -6,6 +7,7 @@ import { OpenFiles } from './open-files.ts';
 export interface Machine {
   readonly memory: Memory;
   readonly files: OpenFiles;
+  readonly loop: LoopLag;
   /** Resolves in the next turn of the event loop. Long turns show that the processor is short. */
   yieldTurn(): Promise<void>;
 }
@@ -17,6 +19,7 @@ export const realMachine = (
 ): Machine & { readonly memory: MemoryMonitor } => ({
   memory: new MemoryMonitor(totalBytes, world),
   files: new OpenFiles(world.metrics),
+  loop: new LoopLagMonitor(),
   // The tick lets it follow whatever else this turn schedules, such as a response for an HTTP thread.
   yieldTurn: () => new Promise((resolve) => process.nextTick(setImmediate, resolve)),
 });

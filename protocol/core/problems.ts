@@ -115,6 +115,12 @@ const KINDS = {
   },
   PURGES_UNRECONCILED: { meaning: 'This PoP no longer compares its purges with a peer.', followsLoss: true },
   MEMORY_SHORT: { meaning: 'Memory is short.' },
+  CLIENTS_WAIT: {
+    meaning: 'In the last minute, requests have waited mostly for the processor, memory or disk of this PoP.',
+    subject: 'resource',
+    effect: 'Responses are slow.',
+    isUnlisted: true,
+  },
   PEER_LEFT_BEHIND: { meaning: 'The version of a peer cannot follow the cluster.', subject: 'PoP' },
   CHARTER_REFUSED: { meaning: 'A newer charter was signed by a charter key that may not make that change.' },
   CHARTER_WITHHELD: { meaning: 'A new charter waits for PoPs that cannot read it.' },

@@ -1,3 +1,4 @@
+import type { LoopLag } from '../../node/platform/loop-lag.ts';
 import type { Lack, Memory } from '../../node/platform/memory.ts';
 import { OpenFiles } from '../../node/platform/open-files.ts';
 import { CountingMetrics } from './step-clock.ts';
@@ -37,9 +38,13 @@ export class SetMemory implements Memory {
   }
 }
 
+/** An event loop that is never behind. */
+export const NO_LAG: LoopLag = { watch: () => () => undefined, lagMs: () => 0 };
+
 /** A machine on which nothing runs out unless a test says so, and whose turns take no time. */
 export const ampleMachine = () => ({
   memory: new SetMemory(),
   files: new OpenFiles(new CountingMetrics(), { limit: () => undefined, used: () => 0 }),
+  loop: NO_LAG,
   yieldTurn: () => Promise.resolve(),
 });

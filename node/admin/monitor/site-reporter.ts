@@ -89,6 +89,7 @@ export class SiteReporter {
         };
       });
     const steps = this.#history.read(wanted ?? undefined, spanMs, now);
-    return { rows, steps: steps.map((step) => step && valuesOf(step)) };
+    const lastHour = valuesOf(this.#history.lastHour(wanted ?? undefined, now));
+    return { rows, steps: steps.map((step) => step && valuesOf(step)), lastHour };
   }
 }

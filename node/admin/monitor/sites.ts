@@ -1,15 +1,11 @@
-import {
-  NO_SITE,
-  type ResponseTally,
-  sumOf,
-  tallyOf,
-} from '../../../protocol/admin/monitoring/response-counts.ts';
+import { NO_SITE, type ResponseTally, tallyOf } from '../../../protocol/admin/monitoring/response-counts.ts';
 import { stepsFor } from '../../../protocol/admin/monitoring/site-history.ts';
 import {
   SITES_PROTOCOL,
   type SitesReport,
   type SitesRequest,
 } from '../../../protocol/admin/monitoring/site-messages.ts';
+import { shownWaits, WAIT_NAMES } from '../../../protocol/admin/monitoring/waited.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { SiteRow, SitesQuery, SitesResult } from '../rpc/methods/sites.ts';
 import { askPops, type NamedPop } from './ask.ts';
@@ -21,7 +17,22 @@ const STEPS_MIN = 6;
 type Needs = Pick<MonitorParts, 'clock' | 'failures' | 'operator' | 'peers' | 'streams'>;
 type PopRow = SitesReport['rows'][number] & { readonly pop: string };
 
-const asTally = (values: readonly number[]): ResponseTally => tallyOf((_, index) => values[index] ?? 0);
+/** Adds up the tallies of several PoPs. */
+function sumOf(all: readonly (readonly number[])[]): ResponseTally {
+  return tallyOf((_, index) => all.reduce((sum, values) => sum + (values[index] ?? 0), 0));
+}
+
+/** Returns a tally without its waits, which operators get only for the last hour. */
+function countsOf(tally: ResponseTally): SiteRow['totals'] {
+  const { requests, hits, redirects, clientErrors, serverErrors, bytes, waitMs, revalidated } = tally;
+  return { requests, hits, redirects, clientErrors, serverErrors, bytes, waitMs, revalidated };
+}
+
+function lastHourOf(reports: readonly SitesReport[]): SitesResult['lastHour'] {
+  const sums = sumOf(reports.flatMap(({ lastHour }) => (lastHour ? [lastHour] : [])));
+  const waited = Object.fromEntries(WAIT_NAMES.map((name) => [name, sums[name]]));
+  return { requests: Math.round(sums.requests), waitedMs: shownWaits(waited) };
+}
 
 /** Builds the result of the RPC method `sites`. `own` returns the report of this PoP. */
 export async function sitesOf(
@@ -56,18 +67,15 @@ export async function sitesOf(
       change: change ? { name: change.name, at: failures.unixTime(change.at) } : null,
     };
   });
-  const history = historyOf(
-    replies.map(({ reply }) => reply),
-    spanMs,
-    now,
-  );
+  const reports = replies.map(({ reply }) => reply);
   return {
     sites: rows.sort(byUrgency).slice(0, limit),
     total: rows.length,
     failing: rows.filter(({ failure }) => failure).length,
     unknownHosts: merged(bySite.get(NO_SITE) ?? [], now).totals.requests,
     unreachable,
-    history,
+    history: historyOf(reports, spanMs, now),
+    lastHour: lastHourOf(reports),
     changes: failures.changes.all
       .filter(({ sites }) => wanted === undefined || sites.has(wanted))
       .map(({ name, at }) => ({ name, at: failures.unixTime(at) })),
@@ -78,8 +86,8 @@ function merged(rows: readonly PopRow[], now: number) {
   const failures = rows.flatMap(({ pop, failure }) => (failure ? [{ pop, ...failure }] : []));
   const [oldest] = failures.toSorted((a, b) => b.ageMs - a.ageMs);
   return {
-    totals: sumOf(rows.map(({ totals }) => asTally(totals))),
-    rates: sumOf(rows.map(({ rates }) => asTally(rates))),
+    totals: countsOf(sumOf(rows.map(({ totals }) => totals))),
+    rates: countsOf(sumOf(rows.map(({ rates }) => rates))),
     originFailsAt: rows.filter(({ isOriginFailing }) => isOriginFailing).map(({ pop }) => pop),
     failure: oldest
       ? { what: oldest.what, since: now - oldest.ageMs, pops: failures.map(({ pop }) => pop) }
@@ -99,7 +107,7 @@ function historyOf(reports: readonly SitesReport[], spanMs: number, now: number)
   const { stepMs, length } = stepsFor(spanMs);
   const all = Array.from({ length }, (_, index) => {
     const known = reports.map((report) => report.steps[index]).filter((step) => step != null);
-    return known.length > 0 ? sumOf(known.map(asTally)) : null;
+    return known.length > 0 ? countsOf(sumOf(known)) : null;
   });
   const steps = all.slice(Math.max(0, Math.min(length - STEPS_MIN, all.findIndex(Boolean))));
   return { start: (Math.floor(now / stepMs) - steps.length + 1) * stepMs, stepMs, steps };

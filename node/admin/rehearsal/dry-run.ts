@@ -84,7 +84,7 @@ function admit(sites: Sites, play: Play, hasAccess: boolean): AdmissionVerdict {
   };
   const resolver = new Resolver({ site: (name) => sites.ofHost(name) });
   const admission = new Admission(OPTIONS, {
-    clock: { now: () => 0 },
+    clock: { monotonic: () => 0, now: () => 0 },
     clients: { ofConnection: () => client, behind: () => client },
     resolver: isWelcome ? { resolve: (...url) => withoutGuards(resolver.resolve(...url)) } : resolver,
     audience: { allowsSelf: () => true },

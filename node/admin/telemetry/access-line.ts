@@ -1,3 +1,4 @@
+import { shownWaits } from '../../../protocol/admin/monitoring/waited.ts';
 import { isCredential } from '../../../protocol/sites/key.ts';
 import type { Config } from '../../config/config.ts';
 import type { FinishedRequest } from '../../http/cache/observation.ts';
@@ -11,7 +12,7 @@ export function accessLine(
   now: number,
   options: Pick<Config['accessLog'], 'format' | 'client'>,
 ): string {
-  const { head, site, status, bytes, cache, mirrored, durationMs } = request;
+  const { head, site, status, bytes, cache, mirrored, durationMs, waited } = request;
   const { address, region } = request.client;
   const { method } = head;
   const time = new Date(Math.ceil(now - durationMs));
@@ -34,7 +35,7 @@ export function accessLine(
       referer,
       userAgent,
     };
-    return `${jsonText({ ...received, ...sent })}\n`;
+    return `${jsonText({ ...received, ...sent, waitedMs: waited && shownWaits(waited) })}\n`;
   }
   const [, day, month, year, clock] = time.toUTCString().split(' ');
   const start = `${client || '-'} - - [${day}/${month}/${year}:${clock} +0000]`;

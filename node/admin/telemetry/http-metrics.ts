@@ -1,3 +1,4 @@
+import { entriesOf } from '../../../protocol/admin/monitoring/waited.ts';
 import type { FinishedRequest } from '../../http/cache/observation.ts';
 import { CACHE_RESULTS } from '../../http/cache/source.ts';
 import type { MetricsRegistry } from '../../platform/metrics.ts';
@@ -28,9 +29,12 @@ export function httpMetrics(metrics: MetricsRegistry): (request: FinishedRequest
         metrics.observe('http_request_duration_seconds', seconds, labels, times);
     }
   });
-  return ({ site = '', status, cache, bytes, rules, durationMs, mirrored, count }) => {
+  return ({ site = '', status, cache, bytes, rules, durationMs, waited, mirrored, count }) => {
     const outcome = CACHE_RESULTS.indexOf(cache) * CLASSES + Math.floor(status / 100);
     counts.add(site, outcome, bytes, durationMs, count);
+    if (waited)
+      for (const [wait, ms] of entriesOf(waited))
+        metrics.count('http_waited_seconds_total', { site, wait }, ((count ?? 1) * ms) / 1000);
     if (rules && rules.length > 0) {
       const tally = ruled.get(rules);
       if (tally) tally.requests += count ?? 1;

@@ -13,6 +13,7 @@ import { parseTraceParent } from '@opentelemetry/core';
 import { OTLPTraceExporter } from '@opentelemetry/exporter-trace-otlp-proto';
 import { resourceFromAttributes } from '@opentelemetry/resources';
 import { BatchSpanProcessor, type SpanExporter, TracerProvider } from '@opentelemetry/sdk-trace';
+import { entriesOf, shownWaits } from '../../../protocol/admin/monitoring/waited.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import type { SpanOptions, Tracer } from '../../../protocol/core/ports/tracer.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
@@ -70,14 +71,14 @@ export class Traces implements Tracer {
   }
 
   /** Runs `serve` within the span of a request, which `finished` ends. */
-  around<T>(head: Head, serve: () => T): T {
-    const span = this.#startRequest(head, 0);
+  around<T>(head: Head, startedAt: number, serve: () => T): T {
+    const span = this.#startRequest(head, this.#deps.clock.monotonic() - startedAt);
     this.#requests.set(head.rawHeaders, span);
     return this.#current.run(span, serve);
   }
 
   /** Ends the span of a request. Hits from memory have no steps, so their span also starts only now. */
-  finished({ head, site, status, bytes, cache, mirrored, durationMs }: FinishedRequest): void {
+  finished({ head, site, status, bytes, cache, mirrored, durationMs, waited }: FinishedRequest): void {
     const isStarted = this.#requests.has(head.rawHeaders);
     const span = isStarted ? this.#requests.get(head.rawHeaders) : this.#startRequest(head, durationMs);
     if (!span) return;
@@ -91,6 +92,8 @@ export class Traces implements Tracer {
       'presage.cache': cache,
       'presage.mirrored': mirrored,
     });
+    for (const [name, ms] of entriesOf(shownWaits(waited)))
+      span.setAttribute(`presage.waited_ms.${name}`, ms);
     if (status >= 500) span.setStatus({ code: SpanStatusCode.ERROR });
     span.end(this.#deps.clock.monotonic());
   }

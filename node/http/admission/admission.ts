@@ -8,6 +8,7 @@ import { isPreflight } from '../../../protocol/sites/cors.ts';
 import { NO_RULES } from '../../../protocol/sites/effective-rules.ts';
 import { PURGE_METHODS } from '../http1/purge-methods.ts';
 import { type ClientSocket, type HttpRequest, hasBody, type OwnResponse } from '../messages/messages.ts';
+import { unixTimeOf } from '../messages/stopwatch.ts';
 import { type LoopNames, ownEntryPattern } from '../semantics/loops.ts';
 import { type Harmless, harmlessHeaders } from '../semantics/request-fields.ts';
 import { dropsOnlySignature } from '../semantics/signatures.ts';
@@ -52,7 +53,7 @@ export interface AdmissionOptions extends LoopNames {
 }
 
 export interface AdmissionDeps {
-  readonly clock: Pick<Clock, 'now'>;
+  readonly clock: Pick<Clock, 'now' | 'monotonic'>;
   readonly clients: Pick<Clients, 'ofConnection' | 'behind'>;
   readonly resolver: Pick<Resolver, 'resolve'>;
   /** Absent in a rehearsal, which counts nothing. */
@@ -84,8 +85,13 @@ export class Admission {
     this.#ownEntry = ownEntryPattern(options);
   }
 
-  /** Parses a request, finds its client, site and key, and checks access, now or `at` a real Unix ms. Never throws. */
-  admit(head: Arrived, socket: ClientSocket, at?: number): AdmissionVerdict {
+  /**
+   * Parses a request, finds its client, site and key, and checks access. Never throws.
+   *
+   * Credentials must have been valid at the request's arrival, which is now unless `arrivedAt` has its monotonic ms. Keys
+   * and rules are always the present ones.
+   */
+  admit(head: Arrived, socket: ClientSocket, arrivedAt = head.arrival?.at): AdmissionVerdict {
     const { clients } = this.#deps;
     const sender = clients.ofConnection(socket);
     const client = clients.behind(sender, head.rawHeaders);
@@ -98,7 +104,7 @@ export class Admission {
       const { method, url, rawHeaders, httpVersion, httpVersionMajor } = head;
       const message = { method, url, rawHeaders, httpVersion, httpVersionMajor, socket };
       request = new EdgeRequest(message, sender.isFront, this.#harmless, client.address);
-      return this.#check(head, socket, request, client, at);
+      return this.#check(head, socket, request, client, arrivedAt);
     } catch (error) {
       return { kind: 'refused', client, error: coded(error), request };
     }
@@ -115,7 +121,14 @@ export class Admission {
   }
 
   /** Throws `HTTP_*` if the request is refused. */
-  #check(head: Arrived, socket: ClientSocket, request: EdgeRequest, client: Client, at?: number): Admitted {
+  #check(
+    head: Arrived,
+    socket: ClientSocket,
+    request: EdgeRequest,
+    client: Client,
+    arrivedAt?: number,
+  ): Admitted {
+    const { clock } = this.#deps;
     if (REFUSED_METHODS.has(request.method))
       throw new PresageError('HTTP_MALFORMED', 'method not allowed', { status: 405 });
     const resolved = this.#deps.resolver.resolve(request.host, request.target, request.secure);
@@ -143,7 +156,11 @@ export class Admission {
       !this.#deps.hasAccess &&
       !(resolved.effectiveRules.settings.cors && isPreflight(request))
     )
-      admitPrivate(admitted, this.#audience, at ?? this.#deps.clock.now());
+      admitPrivate(
+        admitted,
+        this.#audience,
+        arrivedAt === undefined ? clock.now() : unixTimeOf(clock, arrivedAt),
+      );
     if (resolved.isAmbiguous)
       checkReadings(resolved.site, resolved.name, resolved.path, ruledRequest(admitted));
     return resolved.effectiveRules === NO_RULES ? admitted : withRules(admitted, this.#deps.limits);

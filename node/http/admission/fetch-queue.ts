@@ -5,6 +5,7 @@ import { Gate, type Kind } from '../../platform/gate.ts';
 import type { Machine } from '../../platform/machine.ts';
 import type { Signal } from '../messages/cancellation.ts';
 import { SAFE_METHODS } from '../messages/messages.ts';
+import { during, type Stopwatch, waitInLine } from '../messages/stopwatch.ts';
 import { Turns } from './turns.ts';
 
 // A flood of misses must cost only misses. If the main thread began all of them, each turn of its event loop would take
@@ -46,6 +47,7 @@ export class FetchQueue {
   readonly #clock: World['clock'];
   readonly #turns: Turns;
   readonly #gate: Gate;
+  readonly #hasMemoryFor: (kind: Kind) => boolean;
   /** Start of the last fetch, monotonic ms. */
   #begunAt = Number.NEGATIVE_INFINITY;
 
@@ -57,8 +59,9 @@ export class FetchQueue {
     this.limit = declareLimit(metrics, 'http.fetches', { max: PATIENCE_MS.flood });
     // While open files run short, begin one fetch per `SPARING_MS`. A burst would use up their reserve.
     const hasFile = () => clock.monotonic() - this.#begunAt >= SPARING_MS || !files.areShort();
+    this.#hasMemoryFor = (kind) => kind === 'write' || hasMemory(this.#gate.size);
     this.#gate = new Gate(clock, {
-      isOpen: (kind) => turns.hasCredit && (kind === 'write' || hasMemory(this.#gate.size)) && hasFile(),
+      isOpen: (kind) => turns.hasCredit && this.#hasMemoryFor(kind) && hasFile(),
       reopens: () => turns.take(0),
     });
   }
@@ -67,38 +70,37 @@ export class FetchQueue {
     return Atomics.load(this.length, 0);
   }
 
-  /** Shows the wait of a request that has come at `since`, monotonic ms, as the use of the limit. */
-  recordWait(since: number): void {
-    this.limit.record(Math.min(this.limit.max, this.#clock.monotonic() - since));
+  /** Returns a promise if a fetch must wait for its turn. It rejects with the reason of the signal, or with `FLOODED`, which the caller counts. */
+  turn(network: string, kind: Kind, signal: Signal, stopwatch?: Stopwatch): Promise<void> | undefined {
+    signal.throwIfAborted();
+    if (!this.#gate.isFree(network, kind)) return this.#wait(network, kind, signal, stopwatch);
+    this.#record(stopwatch);
+    return during(stopwatch, 'processor', this.#begin());
   }
 
-  /** Returns a promise if a fetch must wait for its turn. It rejects with the reason of the signal, or with `FLOODED`, which the caller counts. */
-  turn(network: string, kind: Kind, signal: Signal): Promise<void> | undefined {
-    signal.throwIfAborted();
-    if (this.#gate.isFree(network, kind)) return this.#begin();
-    const { promise, resolve, reject } = Promise.withResolvers<void>();
-    const since = this.#clock.monotonic();
-    const end = (error?: unknown) => {
-      Atomics.store(this.length, 0, this.#gate.size);
-      signal.removeEventListener('abort', abandon);
-      if (error) reject(error);
-      else resolve();
-    };
-    const abandon = () => leave() && end(signal.reason);
-    const leave = this.#gate.wait({
-      network,
-      kind,
-      patienceMs: patienceOf(this.#gate, kind),
-      enter: () => {
-        void this.#begin();
-        this.recordWait(since);
-        end();
-      },
-      expire: () => end(FLOODED),
-    });
-    signal.addEventListener('abort', abandon);
+  async #wait(network: string, kind: Kind, signal: Signal, stopwatch: Stopwatch | undefined): Promise<void> {
+    const inLine = { clock: this.#clock, signal, stopwatch, patienceMs: patienceOf(this.#gate, kind) };
+    const waiting = waitInLine(this.#hasMemoryFor(kind) ? 'processor' : 'memory', inLine, (entered) =>
+      this.#gate.wait({
+        network,
+        kind,
+        enter: () => {
+          void this.#begin();
+          entered();
+        },
+      }),
+    );
     Atomics.store(this.length, 0, this.#gate.size);
-    return promise;
+    const end = await waiting;
+    Atomics.store(this.length, 0, this.#gate.size);
+    if (end !== 'entered') throw end === 'expired' ? FLOODED : signal.reason;
+    this.#record(stopwatch);
+  }
+
+  /** Shows the whole wait of a fetch as the use of the limit, also the part in its HTTP thread. */
+  #record(stopwatch: Stopwatch | undefined): void {
+    const ms = stopwatch?.read()?.processor;
+    if (ms) this.limit.record(ms);
   }
 
   #begin(): Promise<void> | undefined {

@@ -10,6 +10,7 @@ import { Gate, type Kind } from '../../platform/gate.ts';
 import type { Machine } from '../../platform/machine.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';
+import { during, type Stopwatch, waitInLine } from '../messages/stopwatch.ts';
 import type { Client } from './client.ts';
 import { FetchQueue, type FetchQueueDeps, QUEUED_MAX } from './fetch-queue.ts';
 import type { SharedBuckets } from './rule-buckets.ts';
@@ -73,6 +74,8 @@ export interface Requester {
   readonly hasQuotas?: boolean;
   /** Aborts when it no longer waits. */
   readonly signal?: Signal | undefined;
+  /** Takes the time of its waits. Only a client has one. */
+  readonly stopwatch?: Stopwatch | undefined;
   /** Counts bytes from the origin, which are free if shared with another network. Returns a promise to wait for. */
   received?(bytes: number, isShared?: boolean): Promise<void> | undefined;
 }
@@ -111,6 +114,7 @@ const OWN_QUOTAS: SharedQuotas = {
 /** Returns the name under which the streams of a network are counted. */
 const streamsOf = (network: string): string => `${network} streams`;
 
+type Waiting = Pick<Permit, 'signal' | 'stopwatch'>;
 type RateName = 'misses' | 'bandwidth';
 export type QuotaDeps = FetchQueueDeps & Machine;
 
@@ -181,27 +185,29 @@ export class Quotas {
   }
 
   /** Starts a request, or lets it wait. Throws `HTTP_LIMITED`. */
-  admit(client: Client, kind: Kind = 'read', isStream = false): Permit {
+  admit(client: Client, kind: Kind = 'read', isStream = false, stopwatch?: Stopwatch): Permit {
     const { prefixHash: network, isExempt } = client;
     const signal = new Cancellation();
+    const waiter = { signal, stopwatch };
     let line = isStream ? streamsOf(network) : network;
     let isCounted = false;
     let receivedBytes = 0;
     const begin = () => {
       isCounted = true;
       this.#count(line, kind, 1);
-      return isExempt ? undefined : this.#turnOf(network);
+      return isExempt ? undefined : during(stopwatch, 'quota', this.#turnOf(network));
     };
     const gate = this.#gates[isExempt ? 'exempt' : 'limited'];
     return {
       network,
       hasQuotas: !isExempt,
-      turn: gate.isFree(line, kind) ? begin() : this.#wait(gate, { line, kind, isExempt }, signal, begin),
+      turn: gate.isFree(line, kind) ? begin() : this.#wait(gate, { line, kind, isExempt }, waiter, begin),
       signal,
+      stopwatch,
       beforeFetch: () => {
         if (isExempt) return undefined;
         const now = this.#deps.clock.monotonic();
-        const delay = this.#spend(network, 'misses', 1, signal);
+        const delay = this.#spend(network, 'misses', 1, waiter);
         if (!delay) this.#bucketsOf(network, now).starts.spend(now, STARTS_PER_FETCH);
         return delay;
       },
@@ -209,14 +215,16 @@ export class Quotas {
         receivedBytes += bytes;
         const isLarge = receivedBytes > SMALL_BYTES;
         const pause = isLarge ? this.#deps.memory.received(bytes, receivedBytes <= CHUNK_BYTES) : undefined;
+        during(stopwatch, 'memory', pause);
         if (isExempt) return pause;
-        const delay = isShared ? undefined : this.#spend(network, 'bandwidth', bytes, signal);
+        const delay = isShared ? undefined : this.#spend(network, 'bandwidth', bytes, waiter);
         if (!isLarge) return delay;
-        const turn = () => this.#turns.take(bytes);
+        const turn = () => during(stopwatch, 'processor', this.#turns.take(bytes));
         return pause || delay ? Promise.all([pause, delay]).then(turn) : turn();
       },
       becomeStream: () => {
         const streams = streamsOf(network);
+        stopwatch?.stop();
         if (line === streams || signal.aborted) return;
         const enter = () => {
           this.#count(line, kind, -1);
@@ -224,11 +232,7 @@ export class Quotas {
           this.#count(line, kind, 1);
         };
         if (gate.isFree(streams, kind)) return enter();
-        const patienceMs = Number.POSITIVE_INFINITY;
-        signal.addEventListener(
-          'abort',
-          gate.wait({ network: streams, kind, patienceMs, enter, expire: enter }),
-        );
+        signal.addEventListener('abort', gate.wait({ network: streams, kind, enter }));
       },
       abandon: () => signal.abort(ABANDONED),
       release: () => {
@@ -252,12 +256,14 @@ export class Quotas {
   }
 
   /** Calls `send` for a failed request. Delays rejections, so that immediate retries cannot fill the event loop. */
-  refuse(code: ErrorCode, send: () => void): void {
+  refuse(code: ErrorCode, send: () => void, stopwatch?: Stopwatch): void {
     const isRejection = code === 'HTTP_LIMITED' || code === 'HTTP_OVERLOADED';
     if (isRejection && this.#rejections < REJECTIONS_MAX) {
+      const endWait = code === 'HTTP_LIMITED' ? stopwatch?.begin('quota') : undefined;
       this.#rejections += 1;
       this.#deps.clock.after(REJECTION_MS, () => {
         this.#rejections -= 1;
+        endWait?.();
         send();
       });
     } else send();
@@ -266,23 +272,25 @@ export class Quotas {
   #wait(
     gate: Gate,
     { line, kind, isExempt }: { readonly line: string; readonly kind: Kind; readonly isExempt: boolean },
-    signal: Signal,
+    waiter: Waiting,
     begin: () => Promise<void> | undefined,
   ): Promise<void> {
     const { requests } = this.#limits;
     const isAtQuota = !isExempt && this.#inFlightOf(line) >= requests.max;
     (isAtQuota ? requests : this.#deps.memory.limit).reject();
     if (isAtQuota && requests.max < DEFAULT_QUOTAS.requests) throw CROWDED;
-    return new Promise((resolve, reject) => {
-      const leave = gate.wait({
+    const inLine = { ...waiter, clock: this.#deps.clock, patienceMs: PATIENCE_MS.usual };
+    let start: Promise<void> | undefined;
+    return waitInLine(isAtQuota ? 'quota' : 'memory', inLine, (entered) =>
+      gate.wait({
         network: line,
         kind,
-        patienceMs: PATIENCE_MS.usual,
-        enter: () => resolve(begin()),
-        expire: () => reject(isAtQuota ? CROWDED : NO_MEMORY),
-      });
-      signal.addEventListener('abort', () => leave() && resolve());
-    });
+        enter() {
+          start = begin();
+          entered();
+        },
+      }),
+    ).then((end) => (end === 'expired' ? Promise.reject(isAtQuota ? CROWDED : NO_MEMORY) : start));
   }
 
   /** Spreads the burst of a network, so that others are served in the middle of it. */
@@ -307,7 +315,7 @@ export class Quotas {
   }
 
   /** Takes tokens. If there are too few, returns a promise that resolves when they are earned or the client leaves. */
-  #spend(network: string, name: RateName, tokens: number, signal: Signal): Promise<void> | undefined {
+  #spend(network: string, name: RateName, tokens: number, waiter: Waiting): Promise<void> | undefined {
     const { clock } = this.#deps;
     const now = clock.monotonic();
     const limit = this.#limits[name];
@@ -316,19 +324,15 @@ export class Quotas {
     limit.reject();
     const delayMs = bucket.delayMs(now, tokens);
     const patienceMs = PATIENCE_MS[limit.max < DEFAULT_QUOTAS.misses ? 'lowered' : 'usual'];
-    if (name === 'misses' && (signal.aborted || delayMs > patienceMs))
+    if (name === 'misses' && (waiter.signal.aborted || delayMs > patienceMs))
       throw new PresageError('HTTP_LIMITED', 'this network requests too much content that is not cached');
     bucket.spend(now, tokens);
-    return new Promise((resolve) => {
-      const end = () => {
-        cancel();
-        signal.removeEventListener('abort', end);
-        // Refund a miss that was never fetched, so that it does not delay the other clients of its network.
-        if (signal.aborted && name === 'misses') bucket.spend(clock.monotonic(), -tokens);
-        resolve();
-      };
-      const cancel = clock.after(delayMs, end);
-      signal.addEventListener('abort', end);
+    // A fill goes on for other clients after its leader has left, and must still keep the bandwidth.
+    const signal = waiter.signal.aborted ? undefined : waiter.signal;
+    const inLine = { ...waiter, signal, clock, patienceMs: Number.POSITIVE_INFINITY };
+    return waitInLine('quota', inLine, (entered) => clock.after(delayMs, entered)).then((end) => {
+      // Refund a miss that was never fetched, so that it does not delay the other clients of its network.
+      if (end === 'aborted' && name === 'misses') bucket.spend(clock.monotonic(), -tokens);
     });
   }
 

@@ -1,4 +1,6 @@
+import type { Exchange } from '../admission/exchange.ts';
 import type { ResolvedRequest } from '../admission/request.ts';
+import { during } from '../messages/stopwatch.ts';
 import { rangesToSend } from '../semantics/requested-ranges.ts';
 import type { EdgeContext } from './context.ts';
 import { type Lookup, reuseOf, type Selected } from './lookup.ts';
@@ -26,10 +28,10 @@ export class Cache {
     this.#lookup = lookup;
   }
 
-  async lookUp(requested: ResolvedRequest): Promise<Found> {
+  async lookUp(requested: Exchange): Promise<Found> {
     const { index, demand } = this.#context.deps;
-    const { request, resolved } = requested;
-    const replicas = await index.load(resolved.key16, true);
+    const { request, resolved, permit } = requested;
+    const replicas = await during(permit.stopwatch, 'disk', index.load(resolved.key16, true));
     const now = demand.now();
     const why = replicas.length > 0 ? 'vary-miss' : 'uri-miss';
     const selected = this.#lookup.select(resolved, request.lines, replicas);

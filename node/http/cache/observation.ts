@@ -1,3 +1,4 @@
+import type { Waited } from '../../../protocol/admin/monitoring/waited.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Key16, RegionId, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
@@ -17,12 +18,14 @@ export interface FinishedRequest extends Pick<ServedRequest, 'status' | 'bytes' 
   readonly rules?: readonly string[];
   /** Time until the last byte was written, real ms. */
   readonly durationMs: number;
+  /** See `Served.waited`. */
+  readonly waited?: Waited | undefined;
 }
 
 /** Receives all requests of an edge. */
 export interface RequestRecorder {
-  /** Runs `serve` for a request that may have to wait for the disk, a peer or the origin. */
-  around<T>(head: FinishedRequest['head'], serve: () => T): T;
+  /** Runs `serve` for a request that may have to wait for the disk, a peer or the origin. It arrived `startedAt` monotonic ms. */
+  around<T>(head: FinishedRequest['head'], startedAt: number, serve: () => T): T;
   /** Called after each response, including error responses. */
   finished(request: FinishedRequest): void;
 }
@@ -95,6 +98,8 @@ export interface Served extends Pick<ServedRequest, 'status' | 'bytes' | 'size' 
   readonly content?: Content | undefined;
   /** See `ServedRequest.waitMs`. Absent if head and body were written together. */
   readonly waitMs?: number | undefined;
+  /** What the request has waited for until its last byte; see `Stopwatch`. Absent if it has not waited. */
+  readonly waited?: Waited | undefined;
 }
 
 /** Reports a response. The request arrived `at` demand ms and `startedAt` monotonic ms. */

@@ -1,4 +1,5 @@
 import { CLIENT_LEFT } from '../../../protocol/admin/monitoring/response-counts.ts';
+import type { WaitName } from '../../../protocol/admin/monitoring/waited.ts';
 import { codeOf, type PresageError } from '../../../protocol/core/errors.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { Extent, type Piece } from '../../../protocol/core/ports/extents.ts';
@@ -7,6 +8,7 @@ import { PART_BYTES_MIN, type Uplink } from '../../../protocol/routing/uplink.ts
 import type { LimitTicket } from '../admission/rule-limits.ts';
 import type { PendingLease } from '../cache/lease-issuer.ts';
 import type { Reply, Sent } from '../cache/reply.ts';
+import { isFromStore, type Source } from '../cache/source.ts';
 import { headText } from '../messages/head-text.ts';
 import {
   type BegunFile,
@@ -19,6 +21,7 @@ import {
 } from '../messages/messages.ts';
 import type { PreparedResponse } from '../messages/prepared-response.ts';
 import type { SignIn } from '../messages/sign-in.ts';
+import { during, type Stopwatch } from '../messages/stopwatch.ts';
 import { splice, upgradeFields } from '../messages/upgrade.ts';
 import { type Fields, groupByName } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
@@ -46,11 +49,14 @@ export interface DeliveryDeps extends PopNames, Pick<World, 'clock' | 'metrics'>
 export interface ClientChannel {
   readonly message: HttpRequest;
   readonly response: HttpResponse;
+  readonly stopwatch: Stopwatch;
 }
 
 /** A reply that failed before anything was sent, so that the request can still get another one. */
 export interface Unsent {
   readonly failure: unknown;
+  /** Set after a `Handover`. */
+  readonly headAt?: Sent['headAt'];
 }
 
 /** Thrown by a body whose rest another thread will send. The response stays open. */
@@ -84,10 +90,11 @@ export class Delivery {
    */
   async send(
     chosen: Reply,
-    { message, response }: ClientChannel,
+    channel: ClientChannel,
     to: Recipient & { readonly signIn?: SignIn | undefined } = {},
   ): Promise<Sent | Unsent> {
     const { clock, uplink, clientTimeoutMs } = this.#deps;
+    const { message, response } = channel;
     const mayOverflow = Boolean(to.resolved?.effectiveRules.settings.overflow);
     const limits = to.request?.limits?.countsBytes ? to.request.limits : undefined;
     const skipped = response.begun?.sentBytes ?? 0;
@@ -99,7 +106,7 @@ export class Delivery {
     const { status, body, source, tunnel } = reply;
     const sent: Sending = { status, bytes: skipped, isComplete: false, headAt: undefined };
     const head = () => {
-      sent.headAt = clock.monotonic();
+      sent.headAt = response.begun?.headAt ?? clock.monotonic();
       return headOf(this.#deps, reply, to);
     };
     // Close the connection if the request body is unread, or it would be parsed as the next request.
@@ -116,7 +123,7 @@ export class Delivery {
       if (tunnel) switchProtocols(message.socket, head(), tunnel, clientTimeoutMs);
       else if (omitsBody) response.writeHead(status, head()).end();
       else if (uplink.paces(body.size ?? 0, mayOverflow))
-        return this.#sendPieces(reply, response, head, sent, mayOverflow, limits);
+        return this.#sendPieces(reply, channel, head, sent, mayOverflow, limits);
       else if (
         body.whole &&
         body.whole.length <= WHOLE_MAX &&
@@ -126,9 +133,9 @@ export class Delivery {
         sent.bytes = body.whole.length;
       } else {
         const extent = limits ? undefined : body.extent?.();
-        if (!extent) return this.#sendPieces(reply, response, head, sent, mayOverflow, limits);
+        if (!extent) return this.#sendPieces(reply, channel, head, sent, mayOverflow, limits);
         response.writeHead(status, head());
-        return await this.#sendExtent(extent, response, sent);
+        return await this.#sendExtent(extent, channel, sent);
       }
       sent.isComplete = true;
       return sent;
@@ -137,8 +144,12 @@ export class Delivery {
     }
   }
 
-  async #sendExtent(extent: Extent, response: HttpResponse, sent: Sending): Promise<Sent | Unsent> {
-    const { bytes, failure } = await writeExtent(response, extent, this.#deps, true);
+  async #sendExtent(
+    extent: Extent,
+    { response, stopwatch }: ClientChannel,
+    sent: Sending,
+  ): Promise<Sent | Unsent> {
+    const { bytes, failure } = await writeExtent(response, extent, this.#deps, stopwatch, true);
     sent.bytes = bytes;
     if (failure) return this.#cut(response, sent, failure);
     sent.isComplete = bytes === extent.length;
@@ -149,30 +160,33 @@ export class Delivery {
 
   async #sendPieces(
     reply: Reply,
-    response: HttpResponse,
+    channel: ClientChannel,
     head: () => string[],
     sent: Sending,
     mayOverflow: boolean | undefined,
     limits: LimitTicket | undefined,
   ): Promise<Sent | Unsent> {
     const { uplink } = this.#deps;
-    const { status, body } = reply;
+    const { response, stopwatch } = channel;
+    const { status, body, source } = reply;
+    const nextOf = (pieces: AsyncIterator<Piece>) =>
+      during(stopwatch, supplierOf(source), pieces.next(), true);
     let pieces: AsyncIterator<Piece> | undefined;
     try {
       pieces = body.read()[Symbol.asyncIterator]();
       // Hold back the head until the first piece, so that another reply can take over. None can for a passed body.
-      const first = body.isPassed ? undefined : await pieces.next();
+      const first = body.isPassed ? undefined : await nextOf(pieces);
       response.writeHead(status, head());
       // The client must not have to wait for the first event to get the head.
       if (body.isPassed && hasEvents(reply.fields)) response.write(NO_BYTES);
-      let next = first ?? (await pieces.next());
+      let next = first ?? (await nextOf(pieces));
       while (!next.done && !response.destroyed) {
         const piece = next.value;
         // Do not pace the short pieces of a body without a length. They may be events, which must not wait.
         const size = body.size ?? (piece.length < PART_BYTES_MIN ? 0 : sent.bytes);
-        await this.#sendPiece(piece, response, sent, uplink.paces(size, mayOverflow), limits);
+        await this.#sendPiece(piece, channel, sent, uplink.paces(size, mayOverflow), limits);
         // Stop reading once the client has left, or another slice might be fetched in vain.
-        if (!response.destroyed) next = await pieces.next();
+        if (!response.destroyed) next = await nextOf(pieces);
       }
       if (!next.done || sent.bytes !== (body.size ?? sent.bytes)) response.destroy();
       if (response.destroyed) return sent;
@@ -190,7 +204,7 @@ export class Delivery {
   /** Sends a piece in the parts that the speed of its client allows, and that of the link if it `isPaced`. */
   async #sendPiece(
     piece: Piece,
-    response: HttpResponse,
+    { response, stopwatch }: ClientChannel,
     sent: Sending,
     isPaced: boolean,
     limits: LimitTicket | undefined,
@@ -207,28 +221,28 @@ export class Delivery {
       const part = at === 0 && most >= piece.length ? piece : piece.subarray(at, at + most);
       at += part.length;
       const slowMs = limits?.book(part.length, clock.monotonic()) ?? 0;
-      if (slowMs > 0) await paused(clock, response, slowMs);
+      if (slowMs > 0) await during(stopwatch, 'quota', paused(clock, response, slowMs));
       // Book the link only now, or it would stay idle for a part that is not due yet.
       const waitMs = isPaced && !response.destroyed ? uplink.book(part.length, clock.monotonic()) : 0;
-      if (waitMs > 0) await paused(clock, response, waitMs);
+      if (waitMs > 0) await during(stopwatch, 'uplink', paused(clock, response, waitMs));
       if (response.destroyed) return void limits?.book(-part.length, clock.monotonic());
       // Count before the write, or the client's next request could overtake the count in another thread.
       limits?.sent(part.length);
       if (part instanceof Extent) {
-        const { bytes, failure } = await writeExtent(response, part, this.#deps);
+        const { bytes, failure } = await writeExtent(response, part, this.#deps, stopwatch);
         sent.bytes += bytes;
         if (bytes < part.length) limits?.sent(bytes - part.length);
         if (failure) throw failure;
         if (bytes < part.length) response.destroy();
       } else {
         sent.bytes += part.length;
-        if (!response.write(part)) await drained(response, this.#deps);
+        if (!response.write(part)) await during(stopwatch, 'client', drained(response, this.#deps));
       }
     }
   }
 
   #cut(response: HttpResponse, sent: Sent, failure: unknown): Sent | Unsent {
-    if (!response.headersSent || failure instanceof Handover) return { failure };
+    if (!response.headersSent || failure instanceof Handover) return { failure, headAt: sent.headAt };
     if (!response.destroyed) this.#deps.metrics.count('edge_cut_total', { code: codeOf(failure) });
     response.destroy();
     return sent;
@@ -257,6 +271,13 @@ export class Delivery {
     channel.response.destroy();
     return undefined;
   }
+}
+
+/** Returns what the next piece of a body waits for, unless its fetch knows better. */
+function supplierOf({ kind, isCollapsed }: Source): WaitName {
+  if (isFromStore(kind)) return 'disk';
+  if (isCollapsed) return 'collapsed';
+  return kind === 'none' ? 'other' : kind === 'peer' ? 'peer' : 'origin';
 }
 
 /** Leaves out the first bytes of what is read from a reply. */

@@ -2,6 +2,7 @@ import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Extent } from '../../../protocol/core/ports/extents.ts';
 import type { HttpResponse } from '../messages/messages.ts';
+import { during, type Stopwatch } from '../messages/stopwatch.ts';
 import { Transit } from '../messages/transit.ts';
 
 /** The time that a client may take for a piece. */
@@ -26,9 +27,10 @@ export function writeExtent(
   response: HttpResponse,
   extent: Extent,
   patience: Patience,
+  stopwatch?: Stopwatch,
   isLast = false,
 ): Promise<Taken> {
-  if (!response.takesExtents) return writeCopies(response, extent, patience);
+  if (!response.takesExtents) return writeCopies(response, extent, patience, stopwatch);
   const result = Promise.withResolvers<Taken>();
   let late: Deadline | undefined;
   let due = PIECE_BYTES;
@@ -38,6 +40,7 @@ export function writeExtent(
       due = taken + PIECE_BYTES;
       late?.refresh();
     },
+    loading: (bytes) => void during(stopwatch, 'disk', bytes),
     ended({ taken: bytes }, failure) {
       late?.cancel();
       result.resolve({ bytes, failure });
@@ -45,7 +48,7 @@ export function writeExtent(
   });
   response.writeExtent?.(transit, isLast);
   if (!transit.isEnded && !response.isRelayed) late = deadlineOf(response, patience);
-  return result.promise;
+  return transit.isEnded ? result.promise : during(stopwatch, 'client', result.promise);
 }
 
 interface Deadline {
@@ -73,19 +76,26 @@ function deadlineOf(response: HttpResponse, { clock, clientTimeoutMs }: Patience
   return { refresh, cancel: () => cancel() };
 }
 
-async function writeCopies(response: HttpResponse, extent: Extent, patience: Patience): Promise<Taken> {
+async function writeCopies(
+  response: HttpResponse,
+  extent: Extent,
+  patience: Patience,
+  stopwatch: Stopwatch | undefined,
+): Promise<Taken> {
+  const endWait = stopwatch?.begin('disk', true);
   let bytes = 0;
   extent.file.hold();
   try {
     for await (const piece of extent.bytes()) {
       if (response.destroyed) break;
       bytes += piece.length;
-      if (!response.write(piece)) await drained(response, patience);
+      if (!response.write(piece)) await during(stopwatch, 'client', drained(response, patience));
     }
     return { bytes };
   } catch (failure) {
     return { bytes, failure };
   } finally {
+    endWait?.();
     extent.file.release();
   }
 }

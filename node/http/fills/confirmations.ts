@@ -11,6 +11,7 @@ import type { EdgeContext } from '../cache/context.ts';
 import { reuseOf, type Selected } from '../cache/lookup.ts';
 import { type StoredResponse, storedFields } from '../cache/stored-response.ts';
 import { Cancellation } from '../messages/cancellation.ts';
+import { during } from '../messages/stopwatch.ts';
 import { startOf } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { rangeField } from '../origins/ranges.ts';
@@ -80,7 +81,7 @@ export class Confirmations {
         name,
         this.#settle(detached(outgoing, exchange.permit.network), stored, () => this.#pending.delete(name)),
       );
-    await this.#pending.get(name);
+    await during(exchange.permit.stopwatch, 'origin', this.#pending.get(name));
     return this.#cache.lookUp(exchange);
   }
 

@@ -71,13 +71,14 @@ export function originAsSource(
         ['accept-encoding', codingOf(first.headers)],
         ...range,
       ];
-      const { network, signal } = permit;
+      const { network, signal, stopwatch } = permit;
       const response = await origin.fetch({
         ...underRules(resolved, sent.path, headers),
         method: 'GET',
         isPassed: true,
         network,
         signal,
+        stopwatch,
       });
       return {
         ...response,

@@ -8,6 +8,7 @@ import { sliceOf } from '../../../protocol/core/slices.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { bodyIdOf, type Fetched } from '../cache/stored-response.ts';
+import { during } from '../messages/stopwatch.ts';
 import { detectingEndless } from '../proxy/endless.ts';
 import { clientHeadersOf } from '../semantics/client-headers.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
@@ -114,6 +115,8 @@ export class FillWriter {
     };
     const silence = ofDownload ? undefined : body.silence;
     const chunks = end === 'certain' ? response.body : detectingEndless(response.body, clock, passOn);
+    const { stopwatch } = fill.waiters.leader;
+    const endWait = stopwatch?.begin(parent ? 'peer' : 'origin');
     try {
       silence?.begin();
       for await (const chunk of chunks) {
@@ -130,7 +133,7 @@ export class FillWriter {
         body.push(chunk, writer?.isFollowed);
         // Count the body in the backlog now: with a known length, clients finish before the last write returns.
         if (body.length === response.length) this.backlog.add(body.length, fill.done);
-        if (disk) await waitFor(disk).catch(stopStoring);
+        if (disk) await during(stopwatch, 'disk', waitFor(disk)).catch(stopStoring);
         // Pause only after the write. Downloads that wait for memory would otherwise keep it short with their pieces.
         if (pause) await pause;
         if (!writer && !(await body.room()))
@@ -145,6 +148,8 @@ export class FillWriter {
       fill.withdraw();
       body.fail(coded(error, 'ORIGIN_UNREACHABLE'));
       return aborted;
+    } finally {
+      endWait?.();
     }
     body.end(response.trailers());
     fill.waiters.retain();

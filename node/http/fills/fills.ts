@@ -160,6 +160,7 @@ export class Fills {
       const first = await lock.join({
         isCacheable: this.cacheability.isCacheable(request),
         signal: requester.signal,
+        stopwatch: requester.stopwatch,
       });
       requester.signal?.throwIfAborted();
       if (first) return this.move(requester, fill, first);

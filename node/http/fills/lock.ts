@@ -1,5 +1,6 @@
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Signal } from '../messages/cancellation.ts';
+import { during, type Stopwatch } from '../messages/stopwatch.ts';
 
 // The cache lock, like `proxy_cache_lock` in nginx. Requests wait for the first one, which protects the origin from a
 // crowd. But that request may hang, or be a long poll, which answers only the requests that the origin has received.
@@ -12,6 +13,7 @@ export interface LockWaiter {
   readonly isCacheable: boolean;
   /** Aborts when the request no longer waits, so that it uses up no turn. */
   readonly signal?: Signal | undefined;
+  readonly stopwatch?: Stopwatch | undefined;
 }
 
 /** Lets the requests for one response wait for each other. It knows nothing of HTTP. */
@@ -40,7 +42,7 @@ export class Lock<Result> {
   }
 
   /** Waits for the release. Returns `undefined` if it is the turn of this request before, or if it has left. */
-  join({ isCacheable, signal }: LockWaiter): Promise<Result | undefined> {
+  join({ isCacheable, signal, stopwatch }: LockWaiter): Promise<Result | undefined> {
     const released = this.take();
     if (this.isReleased) return released;
     if (signal?.aborted || this.#takesTurn(isCacheable)) return Promise.resolve(undefined);
@@ -50,7 +52,7 @@ export class Lock<Result> {
     this.#cancelTimer ??= this.#awaitInterval();
     signal?.addEventListener('abort', go);
     void released.then(resolve);
-    return promise.finally(() => signal?.removeEventListener('abort', go));
+    return during(stopwatch, 'collapsed', promise).finally(() => signal?.removeEventListener('abort', go));
   }
 
   /** Only the first call counts. */

@@ -82,6 +82,7 @@ async function fetchOnce(
       fills: how.fills,
       isPassed: how.isPassed,
       network: requester.network,
+      stopwatch: requester.stopwatch,
       isDispensable: how.isDispensable,
       onLate: how.onLate,
       signal: how.signal,

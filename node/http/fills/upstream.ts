@@ -9,6 +9,7 @@ import type { HedgedPull, ParentRoute, PeerFill, PeerUse } from '../cache/cluste
 import type { EdgeContext } from '../cache/context.ts';
 import { freshen, withStoredBody } from '../cache/freshen.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
+import { during } from '../messages/stopwatch.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { isRegistryManifest } from '../semantics/named-content.ts';
 import { parseRanges } from '../semantics/ranges.ts';
@@ -309,13 +310,14 @@ export class Upstream {
     const { demand, clock } = this.#context.deps;
     const { ticket } = fill;
     const [startedAt, requestedAt] = [clock.monotonic(), demand.now()];
-    const answer = await route.fetch?.({
+    const asking = route.fetch?.({
       ...request,
       headers: [...request.headers, ...fields],
       signal: fill.waiters.signal,
       isShareable: (response) => isShareablePart(this.#context, request.resolved, response),
       direct: async (headers) => (await this.#send({ ...request, headers }, [], fill)).response,
     });
+    const answer = await during(request.requester.stopwatch, 'peer', asking);
     if (!answer) return undefined;
     const { response, ...parent } = answer;
     if (turnOf(request)) this.#context.background.of(request.resolved).observe(response);
@@ -396,6 +398,7 @@ export class Upstream {
       if (!isOver)
         cancelTimeout = clock.after(younger?.timeoutMs ?? peers.timeoutMs, () => controller.abort());
     });
+    const endWait = request.requester.stopwatch?.begin('peer');
     try {
       return await peers.fill(resolved, {
         source,
@@ -419,6 +422,7 @@ export class Upstream {
       return undefined;
     } finally {
       isOver = true;
+      endWait?.();
       cancelTimeout?.();
     }
   }

@@ -1,5 +1,6 @@
 import { createServer, type IncomingMessage, type Server, ServerResponse, STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { Memory } from '../../platform/memory.ts';
 import { whoContinues } from '../messages/expectation.ts';
@@ -18,6 +19,7 @@ import {
   type SlowPath,
   WAITING_BYTES,
 } from '../messages/served-connection.ts';
+import { heldFor } from '../messages/stopwatch.ts';
 import { declareTimeouts, HEADERS_TIMEOUT_MS, type Timeouts } from '../messages/timeouts.ts';
 import type { Transit } from '../messages/transit.ts';
 import { connectPaced } from './paced-parser.ts';
@@ -31,6 +33,7 @@ import { acceptUpgrade, UpgradableMessage } from './upgrade.ts';
 const CHECKING_INTERVAL_MS = 2_000;
 
 export interface NodeServerDeps {
+  readonly clock: Clock;
   readonly metrics: Metrics;
   readonly memory: Memory;
   /** Handles a request over HTTP/1.1 or HTTP/2. */
@@ -110,8 +113,15 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
   const server = createServer(options, (message, response) => {
     if (retired.has(message.socket)) response.shouldKeepAlive = false;
     restoreMethod(message, response);
-    if (!response.socket) deps.memory.took(WAITING_BYTES);
-    startInTurn(response, () => deps.handle(message, response));
+    if (response.socket) return deps.handle(message, response);
+    const arrival = { at: deps.clock.monotonic(), waited: {} };
+    deps.memory.took(WAITING_BYTES);
+    startInTurn(response, () =>
+      deps.handle(
+        Object.assign(message, { arrival: heldFor('client', arrival, deps.clock.monotonic()) }),
+        response,
+      ),
+    );
   });
   server.on('checkContinue', (message, response) => {
     if (!hasBody(message) || whoContinues(message) !== 'origin') response.writeContinue();

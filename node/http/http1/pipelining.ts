@@ -60,14 +60,10 @@ export const waitingOn = (socket: Socket): number => waiting.get(socket) ?? 0;
 type Buffering = ServerResponse & { _onPendingData(bytes: number): void };
 
 /**
- * Calls `start` for a request in Node's server once the earlier responses of its connection are complete. Node itself would
+ * Calls `start` for a pipelined request in Node's server once the earlier responses of its connection are complete. Node itself would
  * begin any number, and buffer all their bodies for a client that never reads.
  */
 export function startInTurn(response: ServerResponse, start: () => void): void {
-  if (response.socket) {
-    start();
-    return;
-  }
   const { socket } = response.req;
   const count = (change: number) => {
     waiting.set(socket, waitingOn(socket) + change);

@@ -20,6 +20,7 @@ import {
   type SlowPath,
   WAITING_BYTES,
 } from '../messages/served-connection.ts';
+import { type Arrival, heldFor } from '../messages/stopwatch.ts';
 import type { Timeouts } from '../messages/timeouts.ts';
 import type { Buffers } from './buffers.ts';
 import { areRegular, readRequest, responseBlock } from './fields.ts';
@@ -101,8 +102,8 @@ export class Http2Streams {
   readonly #decoder = new HeaderDecoder();
   readonly #open = new Map<number, Stream>();
   readonly #ignored = new BoundedMap<number, true>(IGNORED_MAX);
-  /** Requests that wait because of `HELD`, oldest first. */
-  readonly #deferred = new Map<Stream, FastRequest>();
+  /** Requests that wait because of `HELD`, oldest first, with their arrival in monotonic ms. */
+  readonly #deferred = new Map<Stream, { readonly request: FastRequest; readonly at: number }>();
   #deferredCheck: NodeJS.Immediate | undefined;
   #cancelRetry: (() => void) | undefined;
   #cancelExpiry: (() => void) | undefined;
@@ -337,7 +338,7 @@ export class Http2Streams {
   #serve(stream: Stream, request: FastRequest): void {
     if (this.#deferred.size === 0 && this.#hasRoomFor(stream)) this.#begin(stream, request);
     else {
-      this.#deferred.set(stream, request);
+      this.#deferred.set(stream, { request, at: this.#deps.clock.monotonic() });
       this.#serveDeferredSoon();
       this.#deps.buffers.memory.took(WAITING_BYTES + stream.headBytes);
     }
@@ -381,10 +382,13 @@ export class Http2Streams {
     try {
       let longBytes = 0;
       for (const stream of this.#open.values()) if (isLong(stream)) longBytes += stream.heldBytes;
-      for (const [stream, request] of this.#deferred) {
+      for (const [stream, { request, at }] of this.#deferred) {
         if (!this.#hasRoomFor(stream, longBytes)) continue;
         this.#deferred.delete(stream);
-        this.#begin(stream, request);
+        this.#begin(stream, {
+          ...request,
+          arrival: heldFor('memory', { at, waited: {} }, this.#deps.clock.monotonic()),
+        });
       }
       this.#host.sender.flush();
       this.#cancelRetry?.();
@@ -414,10 +418,12 @@ export class Http2Streams {
     this.#hold(stream, REQUEST_BYTES);
     this.#cancelExpiry ??= clock.after(this.#reservationMs, () => this.#endReservations());
     if (stream.isWrite) this.#writes += 1;
+    const { arrival = { at: clock.monotonic(), waited: {} } } = request;
     const start = () => {
       if (response.destroyed || socket.destroyed) return;
       if (stream.body && whoContinues(request) === 'pop') response.writeContinue();
-      slowPath.handle(messageOf(request, socket, stream.body, received), response);
+      const since = delayMs > 0 ? heldFor('quota', arrival, clock.monotonic()) : arrival;
+      slowPath.handle(messageOf(request, socket, stream.body, received, since), response);
     };
     const delayMs = this.#network === undefined ? 0 : resets.delayMs(this.#network);
     if (delayMs > 0) clock.after(delayMs, start);
@@ -485,6 +491,7 @@ const messageOf = (
   socket: Socket,
   body: RequestBody | undefined,
   received: object | undefined,
+  arrival: Arrival,
 ): HttpRequest => ({
   method,
   url,
@@ -495,5 +502,6 @@ const messageOf = (
   readableEnded: !body,
   stream: { endAfterHeaders: !body },
   received,
+  arrival,
   ...(body && { pipe: body.pipe.bind(body) }),
 });

@@ -7,7 +7,9 @@ import type { Machine } from '../../platform/machine.ts';
 import type { Lack, Memory } from '../../platform/memory.ts';
 import { BUSY_FACTOR, QUIET_MS } from '../../platform/open-files.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
+import { Cancellation } from '../messages/cancellation.ts';
 import { type ServedConnection, WAITING_BYTES } from '../messages/served-connection.ts';
+import { waitInLine } from '../messages/stopwatch.ts';
 import { toShed } from './shedding.ts';
 
 /** Connections that are served however short memory is. Until it is exhausted, each network may have as many. */
@@ -37,7 +39,7 @@ export interface Connection {
   /** Absent until the end of the TLS handshake. */
   readonly served: () => ServedConnection | undefined;
   /** Set while the connection waits for memory. */
-  leave?: (() => boolean) | undefined;
+  leave?: (() => void) | undefined;
 }
 
 interface Counted extends Connection {
@@ -122,7 +124,8 @@ export class Connections {
   }
 
   #wait(connection: Counted, serve: () => void): void {
-    const { memory } = this.#deps;
+    const { clock, memory } = this.#deps;
+    const signal = new Cancellation();
     const enter = () => {
       connection.leave = undefined;
       if (!connection.socket.destroyed) this.#begin(serve);
@@ -130,13 +133,17 @@ export class Connections {
     memory.limit.reject();
     // Ignore errors while the connection waits, because no later stage listens for them yet.
     connection.socket.on('error', () => undefined);
-    connection.leave = this.#gate.wait({
-      network: connection.client,
-      kind: 'read',
-      patienceMs: PATIENCE_MS,
-      enter,
-      expire: () => (memory.isExhausted ? this.#close(connection) : enter()),
-    });
+    connection.leave = () => signal.abort(undefined);
+    void waitInLine('memory', { clock, signal, patienceMs: PATIENCE_MS }, (entered) =>
+      this.#gate.wait({
+        network: connection.client,
+        kind: 'read',
+        enter() {
+          entered();
+          enter();
+        },
+      }),
+    ).then((end) => end === 'expired' && (memory.isExhausted ? this.#close(connection) : enter()));
   }
 
   /** Frees memory: first that of idle connections, if others need it, and then that which `toShed` chooses. */

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import type { PreparedResponse } from './prepared-response.ts';
+import type { Arrival } from './stopwatch.ts';
 
 /** The head of a well-formed request. */
 export interface FastRequest {
@@ -8,6 +9,8 @@ export interface FastRequest {
   /** `[name, value, …]`, over HTTP/2 with the pseudo-headers. */
   readonly rawHeaders: readonly string[];
   readonly httpVersionMajor: number;
+  /** See `HttpRequest.arrival`. */
+  readonly arrival?: Arrival;
 }
 
 /**

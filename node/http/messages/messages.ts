@@ -5,6 +5,7 @@ import type { ExtentDigest } from '../../../protocol/core/ports/extents.ts';
 import type { PurgeFence } from '../../../protocol/core/replica.ts';
 import type { SlicedFile } from '../../../protocol/core/slices.ts';
 import type { Fields } from '../semantics/fields.ts';
+import type { Arrival } from './stopwatch.ts';
 import type { Transit } from './transit.ts';
 
 /** Maximum size of a request's header section, bytes. Longer ones get 431. */
@@ -41,6 +42,8 @@ export interface HttpRequest extends RequestHead {
   readonly upgrade?: boolean;
   /** Set only for HTTP/2. */
   readonly stream?: { readonly endAfterHeaders: boolean } | undefined;
+  /** Set if the request has waited before it is handled. */
+  readonly arrival?: Arrival | undefined;
   /** The result of `Receive`, if the connection has already called it. */
   readonly received?: object | undefined;
 }
@@ -146,6 +149,6 @@ export interface BegunFile {
   readonly sentBytes: number;
   /** The hashes of those bytes, if the client gets the whole file. */
   readonly sentParts: readonly ExtentDigest[];
-  /** Arrival of the request, real Unix ms. Its token may have expired since. */
-  readonly arrivedAt: number;
+  /** See `Sent.headAt`. */
+  readonly headAt: number | undefined;
 }

@@ -3,6 +3,8 @@ import type { Extent } from '../../../protocol/core/ports/extents.ts';
 export interface TransitWatcher {
   /** Called whenever the connection has taken bytes. */
   progressed?(transit: Transit): void;
+  /** Called whenever bytes have to come from the disk. */
+  loading?(bytes: Promise<unknown>): void;
   /** Called once: after the last byte, when the connection has closed, or with the failure of the file. */
   ended(transit: Transit, failure?: unknown): void;
 }
@@ -39,7 +41,7 @@ export class Transit {
     const length = Math.min(max, this.left);
     if (file.isReady(position + this.taken, length)) return length;
     this.#isLoading = true;
-    file.load(position + this.taken, this.left).then(
+    this.load(position + this.taken, this.left).then(
       (bytes) => {
         this.#isLoading = false;
         this.#loaded = bytes;
@@ -48,6 +50,13 @@ export class Transit {
       (failure) => this.end(failure),
     );
     return 0;
+  }
+
+  /** Reads bytes at a position of the file from the disk. */
+  load(position: number, length: number): Promise<Uint8Array> {
+    const bytes = this.extent.file.load(position, length);
+    this.#watcher.loading?.(bytes);
+    return bytes;
   }
 
   /** Fills `views` with bytes that are ready. Throws if the file has changed. */

@@ -8,6 +8,7 @@ import type { Reply } from '../cache/reply.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import type { GrowthChecks } from '../fills/url-records.ts';
 import { growingSizeOf, type UrlRecords } from '../fills/url-records.ts';
+import { during } from '../messages/stopwatch.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { parseRanges, reachesPast } from '../semantics/ranges.ts';
 import { rangesOf, rangesToSend } from '../semantics/requested-ranges.ts';
@@ -78,7 +79,8 @@ export class Growth {
       if (isAnswered && last.turn > arrival) return reply;
       const cost = isGrowing ? GROWING_COST : 1;
       const delayMs = bucket.delayMs(clock.monotonic(), cost);
-      if (running && expiredTurns < EXPIRED_TURNS_MAX) expiredTurns += (await running) ? 0 : 1;
+      if (running && expiredTurns < EXPIRED_TURNS_MAX)
+        expiredTurns += (await during(permit.stopwatch, 'collapsed', running)) ? 0 : 1;
       // Without budget for a check, serve the stored reply.
       // A growing file waits, because its stored end is likely wrong.
       else if (delayMs > 0 && !isGrowing) return reply;

@@ -7,6 +7,7 @@ import type { Reply } from '../cache/reply.ts';
 import type { Forwarded, Source } from '../cache/source.ts';
 import type { Fill } from '../fills/fill.ts';
 import type { Lock } from '../fills/lock.ts';
+import { during } from '../messages/stopwatch.ts';
 
 /** Holds the requests that wait for the end of a body. The first fill that has a whole one releases it. */
 export type BodyLock = Lock<Fill | 'broken'>;
@@ -48,8 +49,9 @@ export function missOf(
   let until: number | undefined;
   const personalWait: Miss['personalWait'] = (lock) => {
     until ??= clock.monotonic() + options.collapseTimeoutMs;
-    const joined = lock.join({ isCacheable: false, signal: exchange.permit.signal });
-    return atMost(clock, Math.max(0, until - clock.monotonic()), joined);
+    const { signal, stopwatch } = exchange.permit;
+    const joined = lock.join({ isCacheable: false, signal });
+    return during(stopwatch, 'collapsed', atMost(clock, Math.max(0, until - clock.monotonic()), joined));
   };
   return { exchange, personalWait, ...first };
 }

@@ -18,6 +18,7 @@ import { Lock } from '../fills/lock.ts';
 import { mayReadAlong } from '../fills/reading-along.ts';
 import { WINDOW_BYTES } from '../fills/streaming-body.ts';
 import { formatOf } from '../formats/formats.ts';
+import { during } from '../messages/stopwatch.ts';
 import { discard } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { DOUBT_MS } from '../proxy/endless.ts';
@@ -99,13 +100,14 @@ export class Outcomes {
     const { ordinal } = joined.leader ? joined.fill.ticket : index.begin(key, key16, site.id);
     const found = await taken;
     const { fill, leader } = found ?? joined;
-    const outcome = found && (fill.result ?? (await fill.outcome));
+    const follower = leader ? undefined : wanted.requester.stopwatch;
+    const outcome = found && (fill.result ?? (await during(follower, 'collapsed', fill.outcome)));
     // Share a body that may be endless only if it ends soon. A client that joins a live stream would start in its past.
     const mayBeEndless = !leader && outcome?.kind === 'streaming' && outcome.end === 'doubtful';
     const isEndless =
       mayBeEndless &&
       !this.#fills.records.get(key16).wasReusable &&
-      !(await atMost(clock, DOUBT_MS, fill.done)) &&
+      !(await during(follower, 'collapsed', atMost(clock, DOUBT_MS, fill.done))) &&
       fill.phase !== 'complete';
     const part = { fill, leader, wanted, whole, late, ordinal };
     const result: Attempted =
@@ -314,7 +316,7 @@ export class Outcomes {
     const isPersonal = request.lane === 'personal';
     const first = await (isPersonal
       ? miss.personalWait(lock)
-      : lock.join({ isCacheable: true, signal: permit.signal }));
+      : lock.join({ isCacheable: true, signal: permit.signal, stopwatch: permit.stopwatch }));
     permit.signal.throwIfAborted();
     if (!first) return { reason: 'slow-body', lock: isPersonal ? undefined : lock };
     if (first !== fill) fill.withdraw();

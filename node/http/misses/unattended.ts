@@ -12,7 +12,7 @@ export async function unattended(
   work: (own: Exchange) => Promise<Attempted | undefined>,
 ): Promise<void> {
   const signal = new Cancellation();
-  const permit = { ...exchange.permit, signal, received: () => undefined };
+  const permit = { ...exchange.permit, signal, stopwatch: undefined, received: () => undefined };
   try {
     const reply = await work({ ...exchange, interim: () => undefined, permit });
     if (!reply || isRetry(reply)) return;

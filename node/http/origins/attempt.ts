@@ -63,6 +63,7 @@ function copyOf(request: OriginRequest, settings: Settings, origins: readonly st
     signal: request.signal,
     signIn: request.signIn,
     network: request.network,
+    stopwatch: request.stopwatch,
     queued: request.queued,
     attendance: request.attendance,
     interim: request.interim,

@@ -1,6 +1,7 @@
 import { NO_TRACER, type Tracer } from '../../../protocol/core/ports/tracer.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { type Io, systemIo } from '../../platform/io.ts';
+import { during } from '../messages/stopwatch.ts';
 import { routed } from './attempt.ts';
 import { ServerConnections } from './connections.ts';
 import { withCredentials } from './credentials.ts';
@@ -44,7 +45,7 @@ export function createOrigin(given: Partial<OriginOptions>, deps: OriginDeps): O
   );
   const fetch = withFileHosts(resumed);
   return {
-    fetch: async (request) => fetch(routed(request)),
+    fetch: async (request) => during(request.stopwatch, 'origin', fetch(routed(request))),
     conditionOf: (origins) => health.conditionOf(origins),
     canDial: (origin) => connections.canDial(origin),
     share(counts) {

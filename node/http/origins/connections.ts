@@ -11,6 +11,7 @@ import { hostOf, type OutgoingProxy } from '../../platform/outgoing-proxy.ts';
 import { resolverOf } from '../../platform/resolver.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import type { RawResponse } from '../messages/origin-call.ts';
+import { waitInLine } from '../messages/stopwatch.ts';
 import { endToEnd, type Fields, firstOf, forEachLine, trailingFields } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
 import { parseContentRange } from '../semantics/ranges.ts';
@@ -147,28 +148,21 @@ export class ServerConnections {
     request: Attempt,
     queued?: Attempt['queued'],
   ): Promise<SlotClaim> {
-    const { signal } = request;
-    if (signal?.aborted) throw new PresageError('CANCELLED');
-    const { promise: granted, resolve, reject } = Promise.withResolvers<void>();
-    const claim = queue.claim(name, resolve);
+    const { clock } = this.#deps;
+    const { signal, stopwatch } = request;
     const { connections, passes, wait } = this.#limits;
-    (this.#hasOwnLimit(request) ? passes : connections).reject();
-    const queuedAt = this.#deps.clock.monotonic();
-    const cancelDeadline = this.#deps.clock.after(this.#timeoutOf(request), () => reject(busy(wait)));
-    const leave = () => reject(new PresageError('CANCELLED'));
-    signal?.addEventListener('abort', leave);
-    try {
+    const queuedAt = clock.monotonic();
+    const inLine = { clock, signal, stopwatch, patienceMs: this.#timeoutOf(request) };
+    let claim: SlotClaim | undefined;
+    const end = await waitInLine('connection', inLine, (entered) => {
+      (this.#hasOwnLimit(request) ? passes : connections).reject();
+      claim = queue.claim(name, entered);
       queued?.(claim);
-      await granted;
-      return claim;
-    } catch (error) {
-      claim.release();
-      throw error;
-    } finally {
-      wait.record(this.#deps.clock.monotonic() - queuedAt);
-      cancelDeadline();
-      signal?.removeEventListener('abort', leave);
-    }
+      return claim.release;
+    });
+    wait.record(clock.monotonic() - queuedAt);
+    if (claim && end === 'entered') return claim;
+    throw end === 'expired' ? busy(wait) : new PresageError('CANCELLED');
   }
 
   #closeIdleTunnels(): void {

@@ -7,6 +7,7 @@ import type { Signal } from '../messages/cancellation.ts';
 import type { OriginBody } from '../messages/origin-body.ts';
 import type { Attendance, Tunnel } from '../messages/origin-call.ts';
 import type { SignIn } from '../messages/sign-in.ts';
+import type { Stopwatch } from '../messages/stopwatch.ts';
 import type { Fields } from '../semantics/fields.ts';
 import type { OriginOptions } from './options.ts';
 
@@ -41,6 +42,8 @@ export interface OriginRequest {
   readonly signIn?: SignIn | undefined;
   /** The client network or peer whose share of the connections the request uses. By default, that of this PoP. */
   readonly network?: string | undefined;
+  /** That of the client whose request this is. */
+  readonly stopwatch?: Stopwatch | undefined;
   /** Called if the request has to wait for a connection. */
   readonly queued?: ((claim: SlotClaim) => void) | undefined;
   readonly attendance?: Attendance | undefined;

@@ -79,6 +79,7 @@ export function originRequest(
     method: request.method,
     isPassed: true,
     network: permit.network,
+    stopwatch: permit.stopwatch,
     signal: permit.signal,
     signIn: exchange.signIn,
     interim: exchange.interim,

@@ -61,7 +61,16 @@ export class Upload {
       this.#received(bytes);
     });
     this.#restartDeadline();
+    // The body flows while the origin takes it, and then waits only for the client.
+    let endWait: (() => void) | undefined;
+    const awaitClient = (isAwaited: boolean) => {
+      endWait?.();
+      endWait = isAwaited && !this.#body.destroyed ? permit.stopwatch?.begin('client') : undefined;
+    };
+    for (const event of ['resume', 'pause', 'end'])
+      this.#body.on(event, () => awaitClient(!this.#body.isPaused() && !this.isComplete));
     this.#body.once('close', () => {
+      awaitClient(false);
       stream.close();
       this.#cancelDeadline?.();
     });

@@ -7,6 +7,7 @@ import {
 import { OMITTED, shownUrl } from '../../../protocol/admin/monitoring/shown-url.ts';
 import type { TailOrder } from '../../../protocol/admin/monitoring/tails.ts';
 import { isMiss } from '../../../protocol/admin/monitoring/top-urls.ts';
+import { shownWaits } from '../../../protocol/admin/monitoring/waited.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
@@ -48,7 +49,7 @@ export interface Tapped {
   readonly method: string;
   readonly url: string;
   readonly head: Pick<RequestHead, 'rawHeaders'>;
-  readonly served: Pick<Served, 'status' | 'bytes' | 'source'>;
+  readonly served: Pick<Served, 'status' | 'bytes' | 'source' | 'waited'>;
   readonly waitMs: number;
 }
 
@@ -120,7 +121,7 @@ export class RequestTap {
   }
 
   #describe(
-    { site, method, url, head, served: { status, bytes, source }, waitMs }: Tapped,
+    { site, method, url, head, served: { status, bytes, source, waited }, waitMs }: Tapped,
     network: string,
   ): SeenRequest {
     return {
@@ -135,6 +136,7 @@ export class RequestTap {
       cause: causeOf(status, source)?.slice(0, CAUSE_MAX) ?? null,
       bytes,
       waitMs: Math.max(0, Math.round(1000 * waitMs) / 1000),
+      waitedMs: shownWaits(waited),
     };
   }
 

@@ -19,7 +19,7 @@ export function lendExtent(link: Link, response: number, transit: Transit): void
   const channel = channelFor(response);
   link.channels.set(channel, (frame) => {
     if (frame[0] === 'load') {
-      file.load(frame[2], frame[3]).then(
+      transit.load(frame[2], frame[3]).then(
         (bytes) => link.send(['data', channel, link.copy(bytes)]),
         (failure) => link.send(['unreadable', channel, codeOf(failure)]),
       );

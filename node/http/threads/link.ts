@@ -3,6 +3,7 @@ import type { ErrorCode } from '../../../protocol/core/errors.ts';
 import type { Key16, ResourceKey } from '../../../protocol/core/ids.ts';
 import type { LentFile } from '../../../protocol/core/ports/extents.ts';
 import type { BegunFile, RequestHead } from '../messages/messages.ts';
+import type { Arrival } from '../messages/stopwatch.ts';
 import type { NamedSite, ThreadCopy } from './thread-cache.ts';
 
 /** A batch leaves before the end of the turn if it has this many frames or bytes, so that both threads have work. */
@@ -21,6 +22,7 @@ export interface RelayedRequest extends Omit<RequestHead, 'socket'> {
   readonly shouldKeepAlive: boolean;
   readonly isQueued: boolean;
   readonly begun: BegunFile | undefined;
+  readonly arrival: Arrival;
   /** Set only for HTTP/2. */
   readonly endAfterHeaders: boolean | undefined;
 }

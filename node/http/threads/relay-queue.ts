@@ -1,7 +1,10 @@
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { Gate, type Kind } from '../../platform/gate.ts';
+import type { Memory } from '../../platform/memory.ts';
 import { type FetchQueue, patienceOf, QUEUED_MAX, SPARING_MS } from '../admission/fetch-queue.ts';
+import { Cancellation } from '../messages/cancellation.ts';
 import type { HttpResponse } from '../messages/messages.ts';
+import { type Stopwatch, waitInLine } from '../messages/stopwatch.ts';
 import type { Relay } from './relay.ts';
 
 /** A request that needs the main thread. */
@@ -9,6 +12,7 @@ export interface Queued {
   readonly network: string;
   readonly kind: Kind;
   readonly response: HttpResponse;
+  readonly stopwatch?: Stopwatch;
   enter(hasWaited: boolean): void;
   expire(): void;
 }
@@ -16,14 +20,21 @@ export interface Queued {
 /** Keeps requests in their thread while the main thread has enough of them. Fetches also wait while its own queue is long. */
 export class RelayQueue {
   readonly #clock: Clock;
+  readonly #memory: Memory;
   readonly #relay: Pick<Relay, 'backlog'>;
   readonly #fetches: FetchQueue;
   readonly #gate: Gate;
   /** The time at which a request of each kind last entered, monotonic ms. */
   readonly #enteredAt: Record<Kind, number> = { read: 0, write: 0, cached: 0 };
 
-  constructor(clock: Clock, relay: Pick<Relay, 'backlog'>, fetches: FetchQueue, threads: number) {
+  constructor(
+    { clock, memory }: { readonly clock: Clock; readonly memory: Memory },
+    relay: Pick<Relay, 'backlog'>,
+    fetches: FetchQueue,
+    threads: number,
+  ) {
     this.#clock = clock;
+    this.#memory = memory;
     this.#relay = relay;
     this.#fetches = fetches;
     // Admit a few fetches even while the main thread's queue is long.
@@ -39,29 +50,33 @@ export class RelayQueue {
     return this.#gate.size === 0 && this.#hasRoom;
   }
 
-  add({ network, kind, response, enter, expire }: Queued): void {
-    const since = this.#clock.monotonic();
+  add({ network, kind, response, stopwatch, enter, expire }: Queued): void {
+    const clock = this.#clock;
+    const go = (hasWaited: boolean) => {
+      this.#enteredAt[kind] = clock.monotonic();
+      enter(hasWaited);
+    };
     if (this.#gate.isFree(network, kind)) {
-      this.#enteredAt[kind] = since;
-      enter(false);
+      go(false);
       return;
     }
-    const leave = this.#gate.wait({
-      network,
-      kind,
-      patienceMs: patienceOf(this.#gate, kind),
-      enter: () => {
-        response.off('close', leave);
-        this.#enteredAt[kind] = this.#clock.monotonic();
-        this.#fetches.recordWait(since);
-        enter(true);
-      },
-      expire: () => {
-        response.off('close', leave);
-        expire();
-      },
+    const signal = new Cancellation();
+    const left = () => signal.abort(undefined);
+    response.once('close', left);
+    const inLine = { clock, signal, stopwatch, patienceMs: patienceOf(this.#gate, kind) };
+    void waitInLine(this.#memory.isExhausted ? 'memory' : 'processor', inLine, (entered) =>
+      this.#gate.wait({
+        network,
+        kind,
+        enter() {
+          entered();
+          go(true);
+        },
+      }),
+    ).then((end) => {
+      response.off('close', left);
+      if (end === 'expired') expire();
     });
-    response.once('close', leave);
   }
 
   get #hasRoom(): boolean {

@@ -3,18 +3,16 @@ import type { Key16, ResourceKey } from '../../../protocol/core/ids.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { leftGarbage } from '../../platform/garbage.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
-import type { Delivery } from '../delivery/delivery.ts';
+import type { ClientChannel, Delivery } from '../delivery/delivery.ts';
 import { drained } from '../delivery/writing.ts';
-import type { BegunFile, HttpRequest, HttpResponse } from '../messages/messages.ts';
+import type { BegunFile, HttpRequest } from '../messages/messages.ts';
 import { ChannelStream } from './channel-stream.ts';
 import { declineExtent, writeLentExtent } from './lent-extents.ts';
 import { Link, type LinkEnd, type LinkFrame } from './link.ts';
 import type { ThreadCache } from './thread-cache.ts';
 
 /** A request that the main thread is answering. */
-interface Relayed {
-  readonly message: HttpRequest;
-  readonly response: HttpResponse;
+interface Relayed extends ClientChannel {
   readonly connection: ChannelStream;
 }
 
@@ -45,12 +43,12 @@ export class Relay {
     return this.#link.backlog;
   }
 
-  forward(message: HttpRequest, response: HttpResponse, begun?: BegunFile): void {
+  forward({ message, response, stopwatch }: ClientChannel, begun?: BegunFile): void {
     if (response.destroyed || message.socket.destroyed) return;
     const verdict = message.received as AdmissionVerdict | undefined;
     // Release the limits, because the main thread admits the request again and counts it then.
     if (verdict?.kind === 'admitted' && !begun) verdict.request.limits?.release();
-    this.#send({ message, response, connection: this.#connectionOf(message) }, begun);
+    this.#send({ message, response, stopwatch, connection: this.#connectionOf(message) }, begun);
   }
 
   /** See `Publisher.check`. */
@@ -81,7 +79,7 @@ export class Relay {
   }
 
   #send(relayed: Relayed, begun?: BegunFile): void {
-    const { message, response, connection } = relayed;
+    const { message, response, stopwatch, connection } = relayed;
     const { method, url, rawHeaders, httpVersion, httpVersionMajor, upgrade = false } = message;
     const channel = ++this.#lastChannel;
     this.requests += 1;
@@ -105,6 +103,7 @@ export class Relay {
       httpVersionMajor,
       upgrade,
       begun,
+      arrival: stopwatch.arrival,
       connection: connection.channel,
       complete: message.complete || message.readableEnded,
       shouldKeepAlive: response.shouldKeepAlive,

@@ -63,6 +63,7 @@ function remoteRequest(
     upgrade,
     socket,
     stream,
+    arrival: request.arrival,
     pipe,
     readableEnded: false,
   };

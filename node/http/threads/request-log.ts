@@ -1,4 +1,5 @@
 import { SAMPLED_PER_SECOND } from '../../../protocol/admin/canary/sample.ts';
+import { addWaited, type Waited } from '../../../protocol/admin/monitoring/waited.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
@@ -46,6 +47,7 @@ export interface RequestLogRow extends Omit<CountedRequest['request'], 'isIdenti
   /** Sums for all `count` requests. */
   bytes: number;
   durationMs: number;
+  waited: Waited | undefined;
 }
 
 /** A slice that a client of a thread has begun to receive. */
@@ -93,7 +95,7 @@ export class RequestLog {
     waitOf?: () => PlainWait,
   ): void => {
     const { request, resolved } = requested;
-    const { status, bytes, size, source, waitMs } = served;
+    const { status, bytes, size, source, waitMs, waited } = served;
     const { kind, stored, action, isReusable = false } = source;
     const now = this.#clock.monotonic();
     const durationMs = now - startedAt;
@@ -110,6 +112,7 @@ export class RequestLog {
       sum.count += 1;
       sum.bytes += bytes;
       sum.durationMs += durationMs;
+      if (waited) sum.waited = addWaited(sum.waited ?? {}, waited);
       return;
     }
     const { method, host, target, secure, hasAuthorization } = request;
@@ -140,6 +143,7 @@ export class RequestLog {
       count: 1,
       bytes,
       durationMs,
+      waited,
     };
     this.#rows.push(row);
     sums?.set(labels, row);
@@ -209,6 +213,7 @@ export class RequestLogReplay {
     const stored = kind === 'hit' && weight > 0 ? this.#use(resolved, row) : undefined;
     const source = { kind, stored, isReusable };
     const requested = { request: row, resolved };
+    const waited = row.waited && addWaited({}, row.waited, 1 / count);
     const report = (times: number, bytes: number) =>
       observe(clients.ofAddress(row.address), requested, row.at, now - row.durationMs / count, {
         status,
@@ -217,6 +222,7 @@ export class RequestLogReplay {
         source,
         rule,
         waitMs,
+        waited,
         weight,
         sampled: row.sampled,
         count: times,

@@ -16,7 +16,7 @@ import { handleOf, SiteScopes } from '../../../protocol/purge/invalidation/scope
 import { needsClient } from '../../../protocol/sites/origins.ts';
 import type { EntryPlace } from '../../storage/segments/table.ts';
 import type { StoreView } from '../../storage/store-view.ts';
-import type { Admitted } from '../admission/exchange.ts';
+import type { Admitted, Exchange } from '../admission/exchange.ts';
 import type { HitContext } from '../cache/context.ts';
 import { reuseOf, type Selected } from '../cache/lookup.ts';
 import { type BodySource, bodyInMemory, type Reply } from '../cache/reply.ts';
@@ -24,6 +24,7 @@ import { hitOn } from '../cache/source.ts';
 import { ageOf, type StoredResponse } from '../cache/stored-response.ts';
 import { Handover } from '../delivery/delivery.ts';
 import { CHECKED_BYTES, checkedRanges } from '../fills/slices/checked-ranges.ts';
+import { during } from '../messages/stopwatch.ts';
 import { type ByteRange, RANGES_MAX, reachesPast } from '../semantics/ranges.ts';
 import { rangesToSend } from '../semantics/requested-ranges.ts';
 import type { ChangeCounters } from './change-counters.ts';
@@ -72,7 +73,7 @@ export class StoredHits {
   }
 
   /** Returns `undefined` if the request is one for the main thread. */
-  async replyTo(admitted: Admitted): Promise<Reply | undefined> {
+  async replyTo(admitted: Exchange): Promise<Reply | undefined> {
     const { request, resolved } = admitted;
     const copied = this.#lookup.select(resolved, request.lines);
     const read = copied ? [] : await this.#read(resolved.site, resolved.key16);
@@ -81,7 +82,7 @@ export class StoredHits {
     if (!selected || !isPlainHit(admitted, selected, now)) return undefined;
     const { stored } = selected;
     const { replica, file, fields, status } = stored;
-    if (!copied && !(await this.#keep(replica as Read))) return undefined;
+    if (!copied && !(await this.#keep(replica as Read, admitted))) return undefined;
     const body = file ? await this.#bodyOfFile(admitted, stored, file) : this.#bodyOf(replica);
     return (
       body && {
@@ -113,10 +114,11 @@ export class StoredHits {
   }
 
   /** Makes a replica a copy if it is valid. Its snapshot is older than this verdict, so it misses no later change. */
-  async #keep(read: Read): Promise<boolean> {
+  async #keep(read: Read, { permit }: Exchange): Promise<boolean> {
     const { view, changes, relay, copies, context, log } = this.#deps;
     const isSealed = (): boolean => view.sealOf(read.place) === changes.sealOf(read, read.snapshot);
-    if (!isSealed() && !(await relay.check(read.key16).then(isSealed))) return false;
+    if (!isSealed() && !(await during(permit.stopwatch, 'processor', relay.check(read.key16)).then(isSealed)))
+      return false;
     const isFirstUse = view.use(read.place, context.deps.demand.now());
     if (isFirstUse && read.source !== 'client') log.unused.add(read);
     copies.keepIfRepeated(read);
@@ -138,7 +140,7 @@ export class StoredHits {
   }
 
   async #bodyOfFile(
-    admitted: Admitted,
+    admitted: Exchange,
     head: StoredResponse,
     file: SlicedFile,
   ): Promise<BodySource | undefined> {
@@ -154,20 +156,20 @@ export class StoredHits {
       ...slicesOf(site, file, part),
     ]);
     if (!checked.every(({ key16 }) => this.mayHave(key16))) return undefined;
-    const slices = await Promise.all(checked.map(({ key16 }) => this.#slice(site, key16)));
+    const slices = await Promise.all(checked.map(({ key16 }) => this.#slice(admitted, key16)));
     if (slices.includes(undefined)) return undefined;
     return { size: file.size, read: () => this.#readFile(admitted, head, file, { start, end }) };
   }
 
-  async #slice(site: Site, key16: Key16): Promise<Replica | undefined> {
+  async #slice(admitted: Exchange, key16: Key16): Promise<Replica | undefined> {
     const { copies } = this.#deps;
     const copy = copies.get(key16).find((one) => copies.validity(one) === 'valid');
-    const [read] = copy ? [] : await this.#read(site, key16);
-    return read && (await this.#keep(read)) ? read : copy;
+    const [read] = copy ? [] : await this.#read(admitted.resolved.site, key16);
+    return read && (await this.#keep(read, admitted)) ? read : copy;
   }
 
   async *#readFile(
-    admitted: Admitted,
+    admitted: Exchange,
     head: StoredResponse,
     file: SlicedFile,
     range: ByteRange,
@@ -194,7 +196,7 @@ export class StoredHits {
     }
     try {
       for (const { key16, index } of slicesOf(site, file, range)) {
-        const slice = await this.#slice(site, key16);
+        const slice = await this.#slice(admitted, key16);
         // Refuse a newer slice: the site may have moved to an origin with the same validator for another file.
         if (slice && slice.requestedAt > begunAt) throw new PresageError('CONTENT_FENCED');
         if (slice) this.#deps.log.addSlice(admitted, slice, head.isReusable);

@@ -15,6 +15,7 @@ import type { OpenExchange } from '../exchanges.ts';
 import { hasBody } from '../messages/messages.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
 import { hasConnectionToken, markSignedIn } from '../messages/sign-in.ts';
+import { demandTimeOf, during } from '../messages/stopwatch.ts';
 import { type Parts, receive } from '../request-path.ts';
 import { parseRanges } from '../semantics/ranges.ts';
 import { waitOf } from '../waits.ts';
@@ -76,29 +77,29 @@ function servesItself(parts: ThreadParts, channel: ClientChannel): boolean {
 
 /** Relays a request as soon as the main thread has room. With `mayRetry`, this thread tries it once more after a wait. */
 function relayInTurn(parts: ThreadParts, channel: ClientChannel, mayRetry = false): void {
-  const { context, admission, resolver, exchanges, queue, relay } = parts;
-  const { message, response } = channel;
+  const { admission, resolver, exchanges, queue, relay } = parts;
+  const { message, response, stopwatch } = channel;
   if (queue.isClear || response.destroyed) {
-    relay.forward(message, response);
+    relay.forward(channel);
     return;
   }
-  const { clock, demand } = context.deps;
-  const [at, startedAt] = [demand.now(), clock.monotonic()];
   const verdict =
-    (message.received as AdmissionVerdict | undefined) ?? admission.admit(message, message.socket);
+    (message.received as AdmissionVerdict | undefined) ??
+    admission.admit(message, message.socket, stopwatch.startedAt);
   const admitted = verdict.kind === 'admitted' ? verdict : undefined;
   queue.add({
     network: exchanges.clientOf(message).prefixHash,
     kind: admitted ? kindInThread(parts, admitted) : 'cached',
     response,
+    stopwatch,
     enter(hasWaited) {
       // Look again after a wait, because other requests may have filled the cache, unless the rules have changed.
       const retries = mayRetry && hasWaited && admitted && resolver.isCurrent(admitted.resolved);
-      if (!retries || !servesItself(parts, channel)) relay.forward(message, response);
+      if (!retries || !servesItself(parts, channel)) relay.forward(channel);
     },
     expire() {
       if (!admitted || kindInThread(parts, admitted) === 'cached') relayInTurn(parts, channel, mayRetry);
-      else void refuse(parts, admitted, channel, at, startedAt);
+      else void refuse(parts, admitted, channel);
     },
   });
 }
@@ -111,17 +112,18 @@ function kindInThread({ hits, fills }: ThreadParts, { request, resolved, action,
 }
 
 async function refuse(
-  { exchanges, delivery, metrics, log }: ThreadParts,
+  { context, exchanges, delivery, metrics, log }: ThreadParts,
   admitted: Admitted,
   channel: ClientChannel,
-  at: number,
-  startedAt: number,
 ): Promise<void> {
+  const { stopwatch } = channel;
+  const { startedAt } = stopwatch;
   exchanges.quotas.fetches.limit.reject();
   metrics.count('edge_refused_total', { code: FLOODED.code });
   const sent = await delivery.refuse(FLOODED, channel, undefined, admitted.request);
   const source = { kind: 'none', error: FLOODED.code } as const;
-  if (sent) log.add(admitted.client, admitted, at, startedAt, { ...sent, size: 0, source });
+  const served = sent && { ...sent, size: 0, source, waited: stopwatch.read() };
+  if (served) log.add(admitted.client, admitted, demandTimeOf(context.deps, startedAt), startedAt, served);
 }
 
 function choose(
@@ -158,11 +160,15 @@ function choose(
 
 async function serveHit(parts: ThreadParts, hits: StoredHits, exchange: OpenExchange): Promise<void> {
   const { context, resolver, picker, delivery, relay, log } = parts;
-  const { client, resolved, message, response, at, startedAt } = exchange;
-  const reply = await hits.replyTo(exchange);
+  const { client, resolved, response, stopwatch, at, startedAt } = exchange;
+  const reply = await during(stopwatch, 'disk', hits.replyTo(exchange), true);
   const stored = reply?.source.stored;
   if (response.destroyed) return;
-  if (!stored || !resolver.isCurrent(resolved) || picker.takes(exchange, stored, startedAt))
+  if (
+    !stored ||
+    !resolver.isCurrent(resolved) ||
+    picker.takes(exchange, stored, context.deps.clock.monotonic())
+  )
     return relayInTurn(parts, exchange);
   // Relay a request that should overflow, because only the main thread knows which PoP has room.
   if (overflowingBytes(context, exchange, reply) > 0) return relayInTurn(parts, exchange);
@@ -175,14 +181,12 @@ async function serveHit(parts: ThreadParts, hits: StoredHits, exchange: OpenExch
   if ('failure' in sent) {
     const { file, isReusable } = stored;
     if (!file || !(sent.failure instanceof Handover)) return relayInTurn(parts, exchange);
-    const { clock } = context.deps;
-    const arrivedAt = clock.now() - (clock.monotonic() - startedAt);
-    return relay.forward(message, response, {
+    return relay.forward(exchange, {
       file,
       fields: reply.fields,
       isReusable,
       fence: stored.replica.fence,
-      arrivedAt,
+      headAt: sent.headAt,
       ...sent.failure.sent,
     });
   }
@@ -193,6 +197,7 @@ async function serveHit(parts: ThreadParts, hits: StoredHits, exchange: OpenExch
     size: stored.replica.size,
     source: reply.source,
     waitMs: headAt - startedAt,
+    waited: stopwatch.read(),
   };
   log.add(client, exchange, at, startedAt, served);
 }
@@ -206,13 +211,13 @@ async function pass(
   passes: ThreadPasses,
   exchange: OpenExchange,
 ): Promise<void> {
-  const { client, at, startedAt, response } = exchange;
+  const { client, at, startedAt, response, stopwatch } = exchange;
   const reply = await passes.forward(exchange);
   const sent = await delivery.send(reply, exchange, exchange);
   // The origin has got the request, so the main thread must not send it again.
   if ('failure' in sent) return response.destroy();
   const { status, bytes, headAt } = sent;
   const waitMs = headAt === undefined ? undefined : headAt - startedAt;
-  const served = { status, bytes, size: bytes, source: reply.source, waitMs };
+  const served = { status, bytes, size: bytes, source: reply.source, waitMs, waited: stopwatch.read() };
   log.add(client, exchange, at, startedAt, served, () => waitOf(context, exchange, reply));
 }

@@ -27,6 +27,7 @@ import { Exchanges } from '../exchanges.ts';
 import { type ListenerPlan, Listeners } from '../listeners/listeners.ts';
 import { type FindEncoded, MemoryHits } from '../memory-hits.ts';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
+import { Stopwatch } from '../messages/stopwatch.ts';
 import type { OriginOptions } from '../origins/options.ts';
 import { receive } from '../request-path.ts';
 import { BatchingSink, type TapBatch } from '../tap/sinks.ts';
@@ -133,10 +134,10 @@ export class HttpWorker {
     const limits = { head: declareLimit(counts, 'request.head', { max: HEADER_BYTES_MAX }) };
     const { totalBytes } = data;
     // Measure memory in each thread, because a flood can keep the main thread from running.
-    const { memory, files } = realMachine(totalBytes, { clock, metrics: counts });
+    const { memory, files, loop } = realMachine(totalBytes, { clock, metrics: counts });
     // Large responses go back to the main thread, so no work here is spread over turns.
     const yieldTurn = () => Promise.resolve();
-    const deps = { clock, metrics: counts, demand: context.deps.demand, memory, files, yieldTurn };
+    const deps = { clock, metrics: counts, demand: context.deps.demand, memory, files, loop, yieldTurn };
     const encodings = new Encodings({
       ...deps,
       keptBytes: data.formBytes,
@@ -187,7 +188,7 @@ export class HttpWorker {
         }),
       delivery,
       relay,
-      queue: new RelayQueue(clock, relay, exchanges.quotas.fetches, data.connections.rows.length),
+      queue: new RelayQueue(deps, relay, exchanges.quotas.fetches, data.connections.rows.length),
       metrics,
       log: requests,
     };
@@ -207,7 +208,7 @@ export class HttpWorker {
       },
       handle: (message, response) => {
         this.#wake();
-        return handleInThread(parts, { message, response });
+        return handleInThread(parts, { message, response, stopwatch: new Stopwatch(deps, message.arrival) });
       },
       refused(code) {
         if (code === 'HTTP_TOO_LARGE') metrics.count('limit_rejected_total', { limit: 'request.head' });

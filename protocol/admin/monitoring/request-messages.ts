@@ -4,6 +4,7 @@ import { encode } from '../../core/wire/codec.ts';
 import { rows, text, uint } from '../../core/wire/schemas.ts';
 import { AMOUNT_MAX, amount, mapCodec } from './messages.ts';
 import { SHOWN_URL_MAX } from './shown-url.ts';
+import { WAIT_NAMES } from './waited.ts';
 
 /** Maximum numbers of rows in the reply of one PoP. */
 export const TOP_ROWS_MAX = 200;
@@ -94,8 +95,13 @@ const seenRequest1 = v.object({
   waitMs: amount,
 });
 
+const seenRequest2 = v.object({ ...seenRequest1.entries, agent: v.exactOptional(text(AGENT_MAX)) });
+
 /** A request as operators see it. The RPC method `tail` describes its fields. */
-const seenRequest = v.object({ ...seenRequest1.entries, agent: v.exactOptional(text(AGENT_MAX)) });
+const seenRequest = v.object({
+  ...seenRequest2.entries,
+  waitedMs: v.exactOptional(v.object(v.entriesFromList(WAIT_NAMES, v.exactOptional(amount)))),
+});
 export type SeenRequest = v.InferOutput<typeof seenRequest>;
 
 const tailReport = v.object({
@@ -118,19 +124,28 @@ const TAIL_PROTOCOL_1 = streamProtocol<TailRequest, TailReport>({
   request: mapCodec('tail request', tailRequest, ROW_BYTES_MAX),
   reply: {
     ...mapCodec('tail reply', tailReport1, ROW_BYTES_MAX * TAIL_ROWS_MAX, 32 * TAIL_ROWS_MAX),
-    encode: (report) => encode({ ...report, requests: report.requests.map(({ agent: _, ...rest }) => rest) }),
+    encode: (report) =>
+      encode({ ...report, requests: report.requests.map(({ agent: _, waitedMs: __, ...rest }) => rest) }),
+  },
+});
+
+const tailReport2 = v.object({ ...tailReport.entries, requests: rows(seenRequest2, TAIL_ROWS_MAX) });
+const TAIL_BYTES_MAX = (ROW_BYTES_MAX + 4 * AGENT_MAX) * TAIL_ROWS_MAX;
+
+const TAIL_PROTOCOL_2 = streamProtocol<TailRequest, TailReport>({
+  ...TAIL_PROTOCOL_1,
+  id: '/presage/tail/2',
+  reply: {
+    ...mapCodec('tail reply', tailReport2, TAIL_BYTES_MAX, 32 * TAIL_ROWS_MAX),
+    encode: (report) =>
+      encode({ ...report, requests: report.requests.map(({ waitedMs: _, ...rest }) => rest) }),
   },
 });
 
 /** Takes the requests since the previous call with the same id, for `presage tail`. */
 export const TAIL_PROTOCOL = streamProtocol({
   ...TAIL_PROTOCOL_1,
-  id: '/presage/tail/2',
-  reply: mapCodec(
-    'tail reply',
-    tailReport,
-    (ROW_BYTES_MAX + 4 * AGENT_MAX) * TAIL_ROWS_MAX,
-    32 * TAIL_ROWS_MAX,
-  ),
-  older: [TAIL_PROTOCOL_1],
+  id: '/presage/tail/3',
+  reply: mapCodec('tail reply', tailReport, TAIL_BYTES_MAX + 256 * TAIL_ROWS_MAX, 64 * TAIL_ROWS_MAX),
+  older: [TAIL_PROTOCOL_2, TAIL_PROTOCOL_1],
 });

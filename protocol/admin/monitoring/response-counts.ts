@@ -1,5 +1,6 @@
 import { SITES_MAX } from '../../cluster/charter/features.ts';
 import { BoundedMap } from '../../core/bounded-map.ts';
+import { addWaited, WAIT_NAMES, type Waited } from './waited.ts';
 
 /** The site of a request whose host is in no site. */
 export const NO_SITE = '';
@@ -9,7 +10,8 @@ export const CLIENT_LEFT = 499;
 /**
  * Sums over responses. `redirects`, `clientErrors` and `serverErrors` are the classes 3xx without 304, 4xx without
  * `CLIENT_LEFT`, and 5xx. `hits` came from the store, `bytes` are those of bodies, and `waitMs` is the time to the first
- * byte, real ms. `revalidated` are the hits that first waited for the origin.
+ * byte, real ms. `revalidated` are the hits that first waited for the origin. The rest are the times by `WAITS`, real ms.
+ * Only append to this list: reports and the history on disk keep its order.
  */
 export const TALLIED = [
   'requests',
@@ -20,6 +22,7 @@ export const TALLIED = [
   'bytes',
   'waitMs',
   'revalidated',
+  ...WAIT_NAMES,
 ] as const;
 export type ResponseTally = Record<(typeof TALLIED)[number], number>;
 
@@ -33,6 +36,17 @@ export const tallyOf = (value: (name: keyof ResponseTally, index: number) => num
   bytes: value('bytes', 5),
   waitMs: value('waitMs', 6),
   revalidated: value('revalidated', 7),
+  disk: value('disk', 8),
+  client: value('client', 9),
+  uplink: value('uplink', 10),
+  quota: value('quota', 11),
+  memory: value('memory', 12),
+  processor: value('processor', 13),
+  connection: value('connection', 14),
+  origin: value('origin', 15),
+  peer: value('peer', 16),
+  collapsed: value('collapsed', 17),
+  other: value('other', 18),
 });
 
 export const emptyTally = (): ResponseTally => tallyOf(() => 0);
@@ -72,6 +86,10 @@ export class ResponseCounts {
     if (status < 400) tally.redirects += times;
     else if (status < 500) tally.clientErrors += times;
     else tally.serverErrors += times;
+  }
+
+  addWaits(site: string, waited: Waited, times: number): void {
+    addWaited(this.#sites.get(site) ?? this.#begin(site), waited, times);
   }
 
   countRevalidation(site: string): void {

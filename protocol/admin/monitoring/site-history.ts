@@ -16,6 +16,7 @@ const WIDTH = TALLIED.length;
 const ALL = '*';
 /** Number of the finest steps over which `rates` averages. */
 const RECENT_STEPS = 3;
+const HOUR_MS = 3_600_000;
 
 /** Returns the finest resolution that covers a span. */
 export function stepsFor(spanMs: number): { readonly stepMs: number; readonly length: number } {
@@ -36,7 +37,7 @@ export interface SiteStep {
   readonly sites: [site: string, sums: number[]][];
 }
 
-/** The responses of each site at this PoP in the last 24 hours, in 11 KB per site. Times are Unix ms. */
+/** The responses of each site at this PoP in the last 24 hours, in 27 KB per site. Times are Unix ms. */
 export class SiteHistory {
   readonly #sites = new BoundedMap<string, Float32Array>(2 * SITES_MAX);
   /** For each slot: the number of the step that it holds, and the recorded part of that step, ms. */
@@ -107,12 +108,22 @@ export class SiteHistory {
     return (site) => this.#mean(site, slots);
   }
 
+  /** Returns the sums of a site, or of all, in the last hour. */
+  lastHour(site: string | undefined, now: number): ResponseTally {
+    const slots = this.#slots(ringFor(HOUR_MS), stepsFor(HOUR_MS).length, now).flatMap((slot) => slot ?? []);
+    return this.#sum(site ?? ALL, slots, 1);
+  }
+
   #mean(site: string, slots: readonly number[]): ResponseTally {
-    const record = this.#sites.get(site);
     const seconds = slots.reduce((sum, slot) => sum + (this.#recordedMs[slot] ?? 0), 0) / 1000;
+    return this.#sum(site, slots, seconds);
+  }
+
+  #sum(site: string, slots: readonly number[], divisor: number): ResponseTally {
+    const record = this.#sites.get(site);
     const sumAt = (index: number) =>
       slots.reduce((sum, slot) => sum + (record?.[slot * WIDTH + index] ?? 0), 0);
-    return tallyOf((_, index) => (seconds > 0 ? sumAt(index) / seconds : 0));
+    return tallyOf((_, index) => (divisor > 0 ? sumAt(index) / divisor : 0));
   }
 
   #slots(ring: Ring, length: number, now: number): (number | undefined)[] {

@@ -11,8 +11,9 @@ import { SPAN_MAX_MS, STEPS_MAX } from './site-history.ts';
 export const SITE_ROWS_MAX = 2 * SITES_MAX;
 const SITE_LENGTH_MAX = 64;
 
-/** Number of values in a tally of version 1, which lacks `revalidated`. */
+/** Number of values in a tally of version 1, which lacks `revalidated`, and of version 2, which lacks the waits. */
 const TALLIED_1 = 7;
+const TALLIED_2 = 8;
 
 const sitesRequest = v.object({
   /** Null for all sites. */
@@ -41,18 +42,26 @@ const sitesReport = (width: number) =>
     /** Rates of the requested site or of all, up to now. */
     steps: rows(v.nullable(rows(amount, width)), STEPS_MAX),
   });
-export type SitesReport = v.InferOutput<ReturnType<typeof sitesReport>>;
 
-const replyCodec = (width: number): Codec<SitesReport> =>
-  mapCodec('sites reply', sitesReport(width), 1024 * SITE_ROWS_MAX, 64 * SITE_ROWS_MAX);
+const currentReport = v.object({
+  ...sitesReport(TALLIED.length).entries,
+  /** Sums of the requested site or of all. Older versions lack them. */
+  lastHour: v.exactOptional(rows(amount, TALLIED.length)),
+});
+export type SitesReport = v.InferOutput<typeof currentReport>;
 
-const asReport1 = (report: SitesReport): SitesReport => ({
-  rows: report.rows.map((row) => ({
-    ...row,
-    totals: row.totals.slice(0, TALLIED_1),
-    rates: row.rates.slice(0, TALLIED_1),
-  })),
-  steps: report.steps.map((step) => step?.slice(0, TALLIED_1) ?? null),
+/** Returns the codec of a version whose tallies have `width` values. */
+const olderReply = (width: number): Codec<SitesReport> => ({
+  ...mapCodec('sites reply', sitesReport(width), 1024 * SITE_ROWS_MAX, 64 * SITE_ROWS_MAX),
+  encode: (report) =>
+    encode({
+      rows: report.rows.map((row) => ({
+        ...row,
+        totals: row.totals.slice(0, width),
+        rates: row.rates.slice(0, width),
+      })),
+      steps: report.steps.map((step) => step?.slice(0, width) ?? null),
+    }),
 });
 
 const SITES_PROTOCOL_1 = streamProtocol<SitesRequest, SitesReport>({
@@ -60,13 +69,19 @@ const SITES_PROTOCOL_1 = streamProtocol<SitesRequest, SitesReport>({
   id: '/presage/sites/1',
   concurrency: 4,
   request: mapCodec('sites request', sitesRequest, 512),
-  reply: { ...replyCodec(TALLIED_1), encode: (report) => encode(asReport1(report)) },
+  reply: olderReply(TALLIED_1),
+});
+
+const SITES_PROTOCOL_2 = streamProtocol({
+  ...SITES_PROTOCOL_1,
+  id: '/presage/sites/2',
+  reply: olderReply(TALLIED_2),
 });
 
 /** Requests what the clients of a PoP have got, by site. */
 export const SITES_PROTOCOL = streamProtocol({
   ...SITES_PROTOCOL_1,
-  id: '/presage/sites/2',
-  reply: replyCodec(TALLIED.length),
-  older: [SITES_PROTOCOL_1],
+  id: '/presage/sites/3',
+  reply: mapCodec('sites reply', currentReport, 1280 * SITE_ROWS_MAX, 96 * SITE_ROWS_MAX),
+  older: [SITES_PROTOCOL_2, SITES_PROTOCOL_1],
 });

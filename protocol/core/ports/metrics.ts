@@ -99,6 +99,11 @@ export const METRICS = {
     'Time from the header of a client request until the last byte of its response was written.',
     ...HTTP_LABELS,
   ),
+  http_waited_seconds_total: counter(
+    'Time of client requests, by what they waited for, such as `origin`, `processor` or `quota`.',
+    'site',
+    'wait',
+  ),
   site_failing_since_timestamp_seconds: gauge(
     'Unix time since which the clients of a site get errors, with their status, and the rule and change if any. Absent for other sites.',
     'site',

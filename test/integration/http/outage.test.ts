@@ -120,7 +120,10 @@ describe('An outage', () => {
     const health = new OriginHealth({ clock: realClock, log: silentLog });
     await start(sends(200, { 'cache-control': 'max-age=10' }), { originDeps: { health } });
     const outages = new Outages(health, { all: [site], ofId: () => site });
-    under.edge.recorder = outages.beside({ around: (_head, serve) => serve(), finished: () => undefined });
+    under.edge.recorder = outages.beside({
+      around: (_head, _startedAt, serve) => serve(),
+      finished: () => undefined,
+    });
     await store('/a');
     origin.handler = sends(status);
     under.demand.push(60_000);

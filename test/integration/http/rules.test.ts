@@ -282,7 +282,7 @@ describe('Requests under rules', () => {
     );
     const finished: FinishedRequest[] = [];
     under.edge.recorder = {
-      around: (_, serve) => serve(),
+      around: (_head, _startedAt, serve) => serve(),
       finished: (request) => void finished.push(request),
     };
     expect(await send('/old/a%20b?c=1')).toMatchObject({

@@ -3,6 +3,7 @@ import { type Memory, MemoryMonitor } from '../../../node/platform/memory.ts';
 import { OpenFiles } from '../../../node/platform/open-files.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
+import { NO_LAG } from '../../support/memory.ts';
 
 /** An amount of memory and of open files. */
 export interface Use {
@@ -88,6 +89,7 @@ export class VirtualMachine {
     return {
       memory: this.#memory,
       files: new OpenFiles(metrics, { limit: () => this.filesLimit, used: () => this.openFiles }),
+      loop: NO_LAG,
       yieldTurn: async () => {
         if (this.turnMs > 0) turn ??= sleep(clock, this.turnMs).then(endTurn);
         if (turn) await turn;

@@ -46,7 +46,7 @@ function begin(length: number, speaksLinks = true) {
   );
   const request = () => {
     const response = link.request({} as ChildRequest, {
-      network: '',
+      place: link.places.take('')!,
       pauseMs: 120_000,
       interim: () => undefined,
       reliesOn: () => events.push('sources'),

@@ -10,7 +10,7 @@ import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
 function start() {
   const [clock, relay, entered] = [new StepClock(), { backlog: 0 }, [] as Kind[]];
   const fetches = new FetchQueue({ ...ampleMachine(), clock, metrics: new CountingMetrics() }, () => true);
-  const queue = new RelayQueue(clock, relay, fetches, 1);
+  const queue = new RelayQueue({ ...ampleMachine(), clock }, relay, fetches, 1);
   const add = (kind: Kind) => {
     const response = new EventEmitter();
     const waiter = { network: 'a', kind, enter: () => entered.push(kind), expire: () => undefined };

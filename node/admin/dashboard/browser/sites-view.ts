@@ -9,6 +9,7 @@ import { headline, problemTable } from './problems.ts';
 import { query, whenLoaded } from './query.ts';
 import { shareOf, siteCharts } from './site-charts.ts';
 import { failingSection, topLink } from './top.ts';
+import { waitSection } from './waits.ts';
 
 type Site = Sites['sites'][number];
 
@@ -98,6 +99,7 @@ export function siteView({ problems }: Overview, id: string): MarkupContent {
       failingSection(id),
       gainSection(id),
       siteCharts('At all PoPs', result),
+      waitSection(result.lastHour),
       checkSections(id),
       html`<div class="columns">
         ${section('State', '', [stateList(row), missing(result.unreachable)])}

@@ -5,6 +5,7 @@ import { html, type Markup, type MarkupContent } from './markup.ts';
 import { type Column, marked, note, popLink, type Row, table } from './parts.ts';
 import { query, type RpcQuery, whenLoaded } from './query.ts';
 import { gapNotes, recentSection } from './top.ts';
+import { longestWait } from './waits.ts';
 
 const LISTED_MAX = 100;
 const STATUSES = ['2xx', '3xx', '4xx', '5xx'];
@@ -14,6 +15,7 @@ const COLUMNS: readonly Column[] = [
   ['Request'],
   ...['Time', 'PoP', 'Network', 'Status', 'Cache'].map((name): Column => [name, 'named']),
   ['Wait', 'number named'],
+  ['Mostly for', 'named'],
   ['Sent', 'number named'],
   ['Cause', 'cause'],
 ];
@@ -107,6 +109,7 @@ const requestRow = (seen: Tail['requests'][number]): Row => ({
     seen.status >= 500 ? marked('failing', seen.status) : seen.status,
     seen.cache,
     duration(seen.waitMs),
+    longestWait(seen.waitedMs),
     size(seen.bytes),
     seen.cause,
   ],

@@ -13,6 +13,7 @@ import {
 } from '../../../platform/terminal.ts';
 import { count, instant, integer, limit, list, nullable, number, text } from '../results/fields.ts';
 import { gaps } from '../results/requests.ts';
+import { notableWaits, waitedMs } from '../results/waited.ts';
 import { method } from './method.ts';
 
 const tally = (description: string) =>
@@ -65,6 +66,13 @@ const result = v.object({
     stepMs: count('Length of a step, ms'),
     steps: list(nullable(tally('Rates')), 'Rates per second of `site`, or of all requests; null if unknown'),
   }),
+  lastHour: v.pipe(
+    v.object({
+      requests: count('Requests that have ended'),
+      waitedMs: waitedMs('Sum of their times to the last byte, by what they waited for'),
+    }),
+    v.description('The last hour of `site`, or of all requests, without PoPs of an older version'),
+  ),
   changes: list(change, 'Changes of `site`, or all changes, since the start of this PoP; oldest first'),
 });
 
@@ -95,7 +103,10 @@ export const sites = method({
 
   run: (query, { monitor }: Needs) => monitor.sites(query),
 
-  print({ sites: rows, total, unknownHosts, unreachable }) {
+  print({ sites: rows, total, unknownHosts, unreachable, lastHour }) {
+    const waits = notableWaits(lastHour?.waitedMs).map(
+      ({ name, ms, share }) => `${name} ${span(ms / Math.max(1, lastHour.requests))} (${percent(share)})`,
+    );
     const failures = rows.flatMap(({ failure }) =>
       failure
         ? `problem: ${failure.what} (${formatInstant(failure.since)}, at ${failure.pops.join(', ')})`
@@ -118,6 +129,7 @@ export const sites = method({
       ...(failures.length > 0 ? [...failures.map(printable), ''] : []),
       table(titles, rows.map(cellsOf)),
       `${rows.length} of ${counted(total, 'site')}. Sums begin at the start of each PoP; shares are of the last half minute.`,
+      ...(waits.length > 0 ? [`In the last hour, the mean request waited for: ${waits.join(', ')}.`] : []),
       ...(rows.some(({ rates }) => rates.serverErrors > 0)
         ? ['`presage top --by errors` shows the URLs that fail.']
         : []),

@@ -10,6 +10,7 @@ import {
   SCOPE_OPTIONS,
   shownUrlFields,
 } from '../results/requests.ts';
+import { notableWaits, waitedMs } from '../results/waited.ts';
 import { method } from './method.ts';
 
 const params = v.strictObject({
@@ -48,6 +49,9 @@ const request = v.object({
   cause: nullable(text('Source of an error, or why it was no hit; the wording may change')),
   bytes: number('Body sent to the client, bytes'),
   waitMs: number('Time to the first byte, ms'),
+  waitedMs: v.exactOptional(
+    waitedMs('Time to the last byte, by what it waited for; absent from a PoP of an older version'),
+  ),
 });
 
 const result = v.object({
@@ -94,9 +98,11 @@ function lineOf(seen: TailResult['requests'][number]): string {
   const time = new Date(seen.at).toISOString().slice(11);
   const outcome = `${seen.status} ${seen.cache.padEnd(5)} ${span(seen.waitMs).padStart(6)} ${bytes(seen.bytes).padStart(8)}`;
   const cause = seen.cause === null ? '' : `  (${seen.cause})`;
+  const waits = notableWaits(seen.waitedMs).map(({ name, ms }) => `${name} ${span(ms)}`);
+  const waited = waits.length > 0 ? `  [${waits.join(', ')}]` : '';
   const agent = typeof seen.agent === 'string' ? `  ${JSON.stringify(seen.agent)}` : '';
   return printable(
-    `${time} ${seen.pop} ${outcome}  ${seen.network || '-'} ${seen.method} ${seen.url}${cause}${agent}`,
+    `${time} ${seen.pop} ${outcome}  ${seen.network || '-'} ${seen.method} ${seen.url}${cause}${waited}${agent}`,
   );
 }
 

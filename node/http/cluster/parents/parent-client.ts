@@ -10,10 +10,12 @@ import type { PurgeSet } from '../../../../protocol/purge/invalidation/purge-set
 import { type ParentHead, RESPONSES_MAX } from '../../../../protocol/replication/parent-messages.ts';
 import { SOURCES_MAX } from '../../../../protocol/replication/provenance/signature.ts';
 import type { Audience } from '../../../../protocol/sites/audience.ts';
-import { ABANDONED } from '../../admission/quotas.ts';
+import type { SlotClaim } from '../../../platform/fair-queue.ts';
+import { ABANDONED, type Requester } from '../../admission/quotas.ts';
 import type { Resolved } from '../../admission/request.ts';
 import type { FromParent, ParentRequest } from '../../cache/cluster.ts';
 import { ArrivingBody } from '../../messages/origin-body.ts';
+import { waitInLine } from '../../messages/stopwatch.ts';
 import { ORIGIN_DEFAULTS } from '../../origins/options.ts';
 import type { OriginResponse } from '../../origins/origin.ts';
 import { continuedResponse } from '../../origins/resuming.ts';
@@ -52,7 +54,7 @@ export class ParentClient {
     this.#deps = deps;
     this.#limit = declareLimit(deps.metrics, 'client.shield', {
       max: RESPONSES_MAX / 4,
-      used: () => highest(this.#links.values(), (link) => Math.max(0, ...link.networks().values())),
+      used: () => highest(this.#links.values(), ({ places }) => places.mostHeld),
     });
   }
 
@@ -84,23 +86,19 @@ export class ParentClient {
     sources: NamedPop[],
   ): Promise<Answer | undefined> {
     const { metrics, tracer = NO_TRACER } = this.#deps;
-    const { network, hasQuotas } = request.requester;
-    const share = { network, max: hasQuotas ? this.#limit.max : RESPONSES_MAX };
-    const { originTimeout = ORIGIN_DEFAULTS.passTimeoutMs } = file.effectiveRules.settings;
     for (let pop = untried.shift(); pop; pop = untried.shift()) {
       const link = this.#links.get(pop) ?? new ParentLink(pop, this.#deps);
       this.#links.set(pop, link);
-      if (!link.hasPlaceFor(share)) {
-        this.#limit.reject();
-        const mayWait = request.needsParent && !request.isBackground && untried.length === 0;
-        if (!mayWait || !(await link.awaitPlace(share, request.signal, originTimeout))) continue;
-      }
+      const mayWait = request.needsParent && !request.isBackground && untried.length === 0;
+      const place =
+        this.#takePlace(link, request) ?? (mayWait && (await this.#awaitPlace(link, file, request)));
+      if (!place) continue;
       const earlier = sources.length;
       try {
         this.#rely(sources, [pop], file);
         const span = { name: 'parent', attributes: { 'presage.peer': pop } };
         const answer = await tracer.call(span, (traceparent) =>
-          this.#ask(link, file, request, sources, traceparent),
+          this.#ask(link, place, file, request, sources, traceparent),
         );
         metrics.count('shielded_requests_total', { outcome: 'answered' });
         const { status, body } = answer.response;
@@ -111,6 +109,7 @@ export class ParentClient {
         return undefined;
       } catch (thrown) {
         const error = coded(thrown);
+        place.release();
         sources.length = earlier;
         if (request.signal.aborted) throw ABANDONED;
         metrics.count('shielded_requests_total', { outcome: error.code });
@@ -129,10 +128,37 @@ export class ParentClient {
     return undefined;
   }
 
+  #shareOf({ hasQuotas }: Requester): number {
+    return hasQuotas ? this.#limit.max : RESPONSES_MAX;
+  }
+
+  #takePlace({ places }: ParentLink, { requester }: Asking): SlotClaim | undefined {
+    const place = places.take(requester.network, this.#shareOf(requester));
+    if (!place) this.#limit.reject();
+    return place;
+  }
+
+  /** Waits until a response that ends leaves a place, for as long as the origin may take. */
+  async #awaitPlace(
+    { places }: ParentLink,
+    file: Resolved,
+    { requester, signal }: Asking,
+  ): Promise<SlotClaim | undefined> {
+    const { originTimeout: patienceMs = ORIGIN_DEFAULTS.passTimeoutMs } = file.effectiveRules.settings;
+    const inLine = { clock: this.#deps.clock, signal, stopwatch: requester.stopwatch, patienceMs };
+    let place: SlotClaim | undefined;
+    const end = await waitInLine('peer', inLine, (entered) => {
+      place = places.claim(requester.network, entered, this.#shareOf(requester));
+      return place.release;
+    });
+    return end === 'entered' ? place : undefined;
+  }
+
   async #ask(
     link: ParentLink,
+    place: SlotClaim,
     file: Resolved,
-    { path, headers, isBackground, stripped, requester, source, signal, interim }: ParentRequest,
+    { path, headers, isBackground, stripped, source, signal, interim }: ParentRequest,
     sources: NamedPop[],
     traceparent: string | undefined,
   ): Promise<Answer> {
@@ -144,7 +170,7 @@ export class ParentClient {
     const arriving = link.request(
       { key: file.key, path, configHash, headers, isBackground, stripped, traceparent },
       {
-        network: requester.network,
+        place,
         pauseMs: (settings.originTimeout ?? 0) + PAUSE_MS,
         interim: (status, fields) => interim?.(status, fields),
         reliesOn: (pops) => this.#rely(sources, pops, file),

@@ -13,7 +13,7 @@ import {
   RESPONSES_MAX,
 } from '../../../../protocol/replication/parent-messages.ts';
 import type { PeerWatchdog } from '../../../p2p/replication/watchdog.ts';
-import type { Signal } from '../../messages/cancellation.ts';
+import { FairQueue, type SlotClaim } from '../../../platform/fair-queue.ts';
 import { ParentResponse, type ResponseLink } from './parent-response.ts';
 
 /** Silence is counted in ticks of this length, so that a stall of this PoP is not held against the parent, real ms. */
@@ -39,16 +39,10 @@ export interface ParentLinkDeps extends Pick<World, 'clock' | 'random'> {
 }
 
 export interface ResponseOptions extends Pick<ResponseLink, 'interim' | 'reliesOn'> {
-  /** The client network or background task that has caused the request. */
-  readonly network: string;
+  /** From `ParentLink.places`. It is released when the response ends. */
+  readonly place: Pick<SlotClaim, 'release'>;
   /** Longest wait for the head or for more of the body, real ms. */
   readonly pauseMs: number;
-}
-
-/** A client network, and the number of responses that it may have. */
-export interface Share {
-  readonly network: string;
-  readonly max: number;
 }
 
 interface Open extends ResponseOptions {
@@ -63,10 +57,10 @@ interface Open extends ResponseOptions {
  */
 export class ParentLink {
   readonly pop: PopId;
+  /** Each response takes one, for the client network or background task that has caused it. */
+  readonly places = new FairQueue(RESPONSES_MAX);
   readonly #deps: ParentLinkDeps;
   readonly #open = new Map<number, Open>();
-  /** The requests that wait for a place, oldest first. */
-  readonly #waiting = new Set<{ readonly share: Share; wake(): void }>();
   #lastId: number;
   /** The body link, while it opens or is open. */
   #bodies: { readonly id: number; isOpen: boolean; silentMs: number; close(): void } | undefined;
@@ -81,44 +75,6 @@ export class ParentLink {
     this.#lastId = deps.random.uint32();
   }
 
-  hasPlaceFor({ network, max }: Share, counts = this.networks()): boolean {
-    return this.#open.size < RESPONSES_MAX && (counts.get(network) ?? 0) < max;
-  }
-
-  /** Waits until a response that ends leaves a place. Returns false after `timeoutMs`, or once `signal` aborts. */
-  async awaitPlace(share: Share, signal: Signal, timeoutMs: number): Promise<boolean> {
-    const { clock } = this.#deps;
-    const until = clock.monotonic() + timeoutMs;
-    while (!signal.aborted && !this.hasPlaceFor(share) && clock.monotonic() < until) {
-      const { promise, resolve: wake } = Promise.withResolvers<void>();
-      const waiter = { share, wake };
-      this.#waiting.add(waiter);
-      signal.addEventListener('abort', wake);
-      await promise.finally(clock.after(Math.ceil(until - clock.monotonic()), wake));
-      signal.removeEventListener('abort', wake);
-      this.#waiting.delete(waiter);
-    }
-    return !signal.aborted && this.hasPlaceFor(share);
-  }
-
-  #wakeNext(): void {
-    if (this.#waiting.size === 0) return;
-    const counts = this.networks();
-    for (const waiter of this.#waiting) {
-      if (!this.hasPlaceFor(waiter.share, counts)) continue;
-      this.#waiting.delete(waiter);
-      waiter.wake();
-      return;
-    }
-  }
-
-  /** Returns the number of open responses of each client network. */
-  networks(): Map<string, number> {
-    const counts = new Map<string, number>();
-    for (const { network } of this.#open.values()) counts.set(network, (counts.get(network) ?? 0) + 1);
-    return counts;
-  }
-
   request(request: ChildRequest, options: ResponseOptions): ParentResponse {
     const { streams, clock } = this.#deps;
     const id = ++this.#lastId;
@@ -129,7 +85,7 @@ export class ParentLink {
       hasLink: (link) => this.#bodies?.id === link,
       closed: () => {
         this.#open.delete(id);
-        this.#wakeNext();
+        options.place.release();
       },
       allow: (until) =>
         void streams

@@ -18,6 +18,7 @@ import {
 import type { Requester } from '../../admission/quotas.ts';
 import type { Resolved } from '../../admission/request.ts';
 import type { EdgeContext } from '../../cache/context.ts';
+import { during } from '../../messages/stopwatch.ts';
 import type { ByteRange } from '../../semantics/ranges.ts';
 import type { FillOutcome, FillRequest } from '../fill.ts';
 import type { Fills } from '../fills.ts';
@@ -373,7 +374,7 @@ export class SliceReader {
     // Let downloads in progress read purged slices. New ones cannot, because their head has a higher purge fence.
     const isRetained = (slice: Replica) =>
       fence && coversFence(slice.fence, fence) && index.isTrusted(slice) && index.isRetained(slice);
-    return (await index.load(key16)).find(
+    return (await during(this.#request.requester.stopwatch, 'disk', index.load(key16), true)).find(
       (replica) =>
         (index.validity(replica) !== 'gone' || isRetained(replica)) &&
         index.isSetAside(replica) === this.isFormer,

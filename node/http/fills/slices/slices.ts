@@ -81,17 +81,11 @@ export class Slices {
     return this.complete(exchange, other);
   }
 
-  /** Returns the reply that a thread has begun. Its body can be read from the end of the head on. */
-  rest(exchange: Exchange, { file, fields, isReusable, sentParts, arrivedAt, fence }: BegunFile): Reply {
+  /** Returns the reply that a thread has begun `at` demand ms. Its body can be read from the end of the head on. */
+  rest(exchange: Exchange, { file, fields, isReusable, sentParts, fence }: BegunFile, at: number): Reply {
     const context = this.#context;
     const source = { kind: 'hit', why: 'partial', isReusable } as const;
-    const reader = this.#readerFor(
-      exchange,
-      { fields, source },
-      file,
-      fence,
-      context.deps.demand.at(arrivedAt),
-    );
+    const reader = this.#readerFor(exchange, { fields, source }, file, fence, at);
     const first = offerOf(context, file, fields, reader, (start, end) => {
       if (exchange.bypass) throw new PresageError('CONTENT_FENCED', 'new rules keep the file from the cache');
       return reader.read({ start, end });

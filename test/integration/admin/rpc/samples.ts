@@ -579,6 +579,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     unknownHosts: 3,
     unreachable: [HOSTILE],
     history: { start: T, stepMs: 10_000, steps: [null, TALLY] },
+    lastHour: { requests: 40, waitedMs: { origin: 3_000, processor: 900, other: 20 } },
     changes: [{ name: 'charter 5', at: T }],
   },
   top: {

@@ -28,7 +28,7 @@ export class Site {
     const { clock, metrics } = this;
     const refused = (code: string) => metrics.count(code);
     const memory = new SetMemory();
-    this.slowPath = new NodeServer(IDLE_MS, { metrics, memory, refused, handle: this.#handle });
+    this.slowPath = new NodeServer(IDLE_MS, { clock, metrics, memory, refused, handle: this.#handle });
     this.fastPath = new FastPath(IDLE_MS, {
       clock,
       metrics,
