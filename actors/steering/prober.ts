@@ -4,6 +4,7 @@ import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import type { PopId, SiteId } from '../../protocol/core/ids.ts';
 import { Hysteresis } from '../../protocol/routing/health.ts';
 import type { RoutingReport } from '../../protocol/routing/report.ts';
+import { mainOriginsOf } from '../../protocol/sites/origins.ts';
 import type { ActorContext } from '../kernel/actor.ts';
 
 /** `dns.check` */
@@ -221,10 +222,11 @@ export class Prober {
     const attempts = new Map<string, Promise<boolean>>();
     for (const subject of due.sort((a, b) => (a.turn ?? 0) - (b.turn ?? 0))) {
       const { about: site, state } = subject;
-      if (!attempts.has(site.origin) && left[state?.isSettled ? 'settled' : 'unsettled']-- <= 0) continue;
+      const origins = mainOriginsOf(site).join();
+      if (!attempts.has(origins) && left[state?.isSettled ? 'settled' : 'unsettled']-- <= 0) continue;
       const failedAt = this.#probes.originFailedAt(site);
-      const attempt = attempts.get(site.origin) ?? this.#probes.origin(site);
-      attempts.set(site.origin, attempt);
+      const attempt = attempts.get(origins) ?? this.#probes.origin(site);
+      attempts.set(origins, attempt);
       this.#context.pipe(attempt, (isReached) => isReached && this.#excused.set(site.id, failedAt));
       this.#await(subject, attempt, { what: 'origin', site: site.id });
     }

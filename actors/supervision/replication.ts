@@ -8,6 +8,7 @@ import { FORECAST_KINDS, type ReplicationKind } from '../../protocol/placement/r
 import { exclusionOf } from '../../protocol/placement/targets.ts';
 import type { SitePolicy } from '../../protocol/placement/tracked-resources.ts';
 import type { OwnAudience } from '../../protocol/sites/audience.ts';
+import { folderOfKey } from '../../protocol/sites/folders.ts';
 import { isCanonicalKey } from '../../protocol/sites/key.ts';
 import { keyingOf } from '../../protocol/sites/keying.ts';
 import type { Name } from '../../protocol/sites/resources.ts';
@@ -79,7 +80,8 @@ export function replicatorDeps(
           purpose: PURPOSE_OF[request.kind],
           isLocal,
           isPeersOnly:
-            request.kind === 'trails' || (request.part !== undefined && !prefetchesFromOrigin(site)),
+            request.kind === 'trails' ||
+            (request.part !== undefined && !prefetchesFromOrigin(site, folderOfKey(site, key))),
           withParts: FORECAST_KINDS.includes(request.kind) && !request.part,
           isAnnounced: request.kind === 'announcement',
         },

@@ -229,7 +229,7 @@ async function show(path: string, directory: string): Promise<Record<string, unk
       const sites = charter.sites.map(({ secret: _, accessKeys, ...site }) => ({
         ...site,
         prefetch: site.prefetch !== false,
-        prefetchFromOrigin: prefetchesFromOrigin(site),
+        prefetchFromOrigin: prefetchesFromOrigin(site, undefined),
         ...(accessKeys && { accessKeys: accessKeys.map(({ id }) => id) }),
       }));
       return { kind: 'charter', ...charter, hash: terms.hash, sites };

@@ -2,11 +2,13 @@ import { isDeepStrictEqual } from 'node:util';
 import { stringify } from 'smol-toml';
 import { LETS_ENCRYPT } from '../../protocol/cluster/charter/acme.ts';
 import type { Charter, Site } from '../../protocol/cluster/charter/charter.ts';
+import { type Folder, NO_ORIGIN } from '../../protocol/cluster/charter/folder.ts';
 import { type Rule, SITE_RULE } from '../../protocol/cluster/charter/rule.ts';
 import { COMMITTEE_SIZE } from '../../protocol/cluster/charter/terms.ts';
 import { printDuration, printSize } from '../config/units.ts';
 import { FIRST_ACCESS_KEY } from './delegated-secrets.ts';
 import { presetNames } from './presets.ts';
+import { picked } from './rule-toml.ts';
 import { readSite } from './site-toml.ts';
 
 // Turns a signed charter back into TOML, for an operator who has lost the file. It is the reverse of `charter-toml.ts`
@@ -82,9 +84,21 @@ function hoursOf({
 }
 
 function siteOf(site: Site, fileOf: (certificates: string) => string): Table {
-  const { id, hosts, origin, secret: _, accessKeys, rules = [], preset, trial, normalise, ...fields } = site;
+  const {
+    id,
+    hosts,
+    origin,
+    secret: _,
+    accessKeys,
+    rules = [],
+    preset,
+    trial,
+    normalise,
+    folders = [],
+    ...fields
+  } = site;
   const name = (trial?.preset ?? preset)?.name;
-  const first = { id, hosts, origin, ...(name && presetNames().includes(name) && { preset: name }) };
+  const first = { id, hosts, origin, ...presetKey(name) };
   const defaults = readSite(first);
   const written = ({ name, originTls, ...rule }: Rule): Table => {
     const tls = originTls as { ca?: string } | undefined;
@@ -95,7 +109,6 @@ function siteOf(site: Site, fileOf: (certificates: string) => string): Table {
     all.splice(trial?.positions[at] ?? 0, 0, { ...written(rule), trial: true });
   const { name: __, ...onSite } = all.find((rule) => rule.name === SITE_RULE) ?? {};
   const listed = all.filter((rule) => rule.name !== SITE_RULE);
-  const duration = (ms: number | undefined) => (ms === undefined ? undefined : printDuration(ms));
   const further = {
     ...without({ watch: [], ...fields }, { watch: [], ...defaults }),
     originPrice: duration(site.originPrice),
@@ -103,8 +116,37 @@ function siteOf(site: Site, fileOf: (certificates: string) => string): Table {
     trial: trial?.preset && true,
     normalise: without(trial?.normalise ?? normalise, defaults.normalise),
     accessKeys: accessKeys?.map((key) => key.id),
+    ...withoutFileHosts(defaults.rules?.[0]),
     ...onSite,
     rules: listed.map((rule, at) => without(rule, { name: `rule-${at + 1}` })),
   };
-  return { ...first, ...without(further, { normalise: {}, accessKeys: [FIRST_ACCESS_KEY], rules: [] }) };
+  const table = {
+    ...without(first, { origin: NO_ORIGIN }),
+    ...without(further, { normalise: {}, accessKeys: [FIRST_ACCESS_KEY], rules: [] }),
+  };
+  const folderOf = ({ path, settings, preset: own, watch = [], watchInterval }: Folder): Table => {
+    const start = { path, origin: settings.origin, ...presetKey(own?.name) };
+    const [usual] = readSite({ id, hosts, ...picked(table, ['watch', 'watchInterval']), folders: [start] })
+      .folders!;
+    const { name: ___, ...stated } = written({ name: path, ...settings });
+    return {
+      ...start,
+      ...withoutFileHosts(usual?.settings),
+      ...stated,
+      ...without(
+        { watch, watchInterval: duration(watchInterval) },
+        { watch: usual?.watch ?? [], watchInterval: duration(usual?.watchInterval) },
+      ),
+    };
+  };
+  return { ...table, ...(folders.length > 0 && { folders: folders.map(folderOf) }) };
 }
+
+const duration = (ms: number | undefined) => (ms === undefined ? undefined : printDuration(ms));
+
+const presetKey = (name: string | undefined): Table =>
+  name && presetNames().includes(name) ? { preset: name } : {};
+
+/** Switches off the file hosts that a preset would add. Those that the charter has take their place. */
+const withoutFileHosts = (usual: Pick<Rule, 'fileHosts'> | undefined): Table =>
+  usual?.fileHosts ? { fileHosts: [] } : {};

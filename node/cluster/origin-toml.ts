@@ -36,10 +36,11 @@ export function checkRoutes(site: RuledSite & Pick<Site, 'origin'>, where: strin
   const routes = routesOf(site);
   for (const route of routes) {
     const problem = problemOf(route);
-    if (problem) throw invalid(placeOf(where, route.rule), problem);
+    if (problem)
+      throw invalid(route.folder ? `${where}, folder ${route.folder}` : placeOf(where, route.rule), problem);
   }
   // Refuse an exception that keeps the list, because failover would let a later origin supply the first one's names.
-  const searched = routes.find(({ nextAfter404 }) => nextAfter404);
+  const searched = routes.find(({ nextAfter404, folder }) => nextAfter404 && !folder);
   const exception = site.rules?.find(
     ({ name, origin, nextAfter404 }) => name !== SITE_RULE && nextAfter404 === false && !origin,
   );

@@ -1,38 +1,31 @@
-import { parse } from 'smol-toml';
 import * as v from 'valibot';
 import { type Site, VERIFY_RULES } from '../../protocol/cluster/charter/charter.ts';
+import { FOLDERS_MAX, type Folder, NO_ORIGIN } from '../../protocol/cluster/charter/folder.ts';
 import { OWN_HOST, origins } from '../../protocol/cluster/charter/origin-settings.ts';
-import {
-  type Preset,
-  RULES_LENGTH_MAX,
-  RULES_MAX,
-  type Rule,
-  ruleNamed,
-  SITE_RULE,
-} from '../../protocol/cluster/charter/rule.ts';
+import { RULES_MAX, type Rule, SITE_RULE } from '../../protocol/cluster/charter/rule.ts';
 import {
   clientAddress,
   duration,
   listOf,
-  SETTING_ENTRIES,
   SETTING_NAMES,
   textLike,
 } from '../../protocol/cluster/charter/rule-settings.ts';
 import { HOSTS_MAX } from '../../protocol/cluster/charter/size.ts';
-import { watchIntervalMs, watchList } from '../../protocol/cluster/charter/watch.ts';
 import type { SiteId } from '../../protocol/core/ids.ts';
 import { isAddress } from '../../protocol/core/networks.ts';
 import { alwaysActs } from '../../protocol/sites/actions.ts';
 import { effectiveRulesOf } from '../../protocol/sites/effective-rules.ts';
-import { folderOf } from '../../protocol/sites/file-hosts.ts';
+import { filesPathOf } from '../../protocol/sites/file-hosts.ts';
+import { withFolder } from '../../protocol/sites/folders.ts';
+import { routesOf } from '../../protocol/sites/origins.ts';
 import { certificateKeys } from './acme-toml.ts';
+import { checkOnlyFolders, readFolders } from './folder-toml.ts';
 import { checkRoutes, withAuthorities } from './origin-toml.ts';
 import { withPages } from './page-toml.ts';
-import { presetNames, presetText } from './presets.ts';
+import { chosenPreset, DEFAULTS, impliedUrlOf, withPublicOrigin } from './preset-toml.ts';
+import { RULES, rulesIn, type Table, TRIAL } from './rule-toml.ts';
 import { invalid, readTable } from './toml-issues.ts';
 import { resolveTtl } from './ttl-alias.ts';
-
-type Table = Readonly<Record<string, unknown>>;
 
 /** A `[[sites]]` table as a site. Its secrets are still as written, because omitted ones come from the operator's key. */
 export interface WrittenSite extends Omit<Site, 'secret' | 'accessKeys'> {
@@ -53,34 +46,6 @@ const accessKey = v.union(
   ],
   'expected an id in quotes, { id, secret } or { id, publicKey }',
 );
-
-const ruleName = v.pipe(
-  textLike(
-    /^[a-z][\w.-]{0,39}$/i,
-    'a letter, then at most 39 letters, digits, dots, underscores and hyphens',
-  ),
-  v.check(
-    (text) => text !== SITE_RULE,
-    'this name stands for the settings on the site itself; choose another',
-  ),
-);
-const TRIAL = { trial: v.exactOptional(v.boolean()) };
-const rule = ruleNamed(v.optional(ruleName), TRIAL);
-
-/** Keys of a site that a preset may have too, and that rules cannot. */
-const DEFAULTS = {
-  normalise: v.optional(
-    v.strictObject({
-      dropParameters: v.optional(listOf(textLike(/^.{1,128}$/s, 'a name of 1 to 128 characters')), []),
-      sortParameters: v.optional(v.boolean(), false),
-      ignoreQuery: v.optional(v.boolean(), false),
-    }),
-    {},
-  ),
-  prefetch: v.exactOptional(v.boolean()),
-  watch: v.exactOptional(watchList),
-  watchInterval: v.exactOptional(v.pipe(duration, watchIntervalMs)),
-};
 
 /** Keys that become fields of `Site`. The other settings become a rule. */
 const FIELDS = {
@@ -126,19 +91,16 @@ const FIELDS = {
   zone: v.exactOptional(name('the name of a DNS zone')),
 };
 
-const RULES = { ...SETTING_ENTRIES, rules: v.optional(listOf(rule, RULES_MAX), []) };
-/** Settings that a site gets if it has the public origin with this host name, and does not state them itself. */
-const forOrigin = v.exactOptional(v.record(v.string(), v.strictObject(SETTING_ENTRIES)));
-const presetTable = v.strictObject({ ...RULES, ...DEFAULTS, forOrigin });
 /** A site as an operator writes it in TOML. */
 export const siteTable = v.strictObject({
   ...RULES,
   ...FIELDS,
   ...TRIAL,
   preset: v.exactOptional(v.string()),
+  folders: v.exactOptional(
+    listOf(v.looseObject({}, 'expected a table such as { path = "/debian/", origin = "…" }'), FOLDERS_MAX),
+  ),
 });
-const presetChoice = () => v.object({ preset: v.exactOptional(v.picklist(presetNames())) });
-const NO_PRESET: Partial<ReadPreset> & Pick<ReadPreset, 'defaults'> = { defaults: {} };
 
 /**
  * Reads a `[[sites]]` table, with the preset that it names. Throws `CHARTER_INVALID` with the site, the rule, the key
@@ -154,7 +116,7 @@ export function readSite(written: Table, position = 0, directory = '.'): Written
     );
   const { preset: _, ...withoutPreset } = written;
   const { rules: all = [], ...site } = isPresetShadowed
-    ? readAsLive(withoutPreset, position, directory)
+    ? readAsLive(withWayToOrigin(withoutPreset, whole), position, directory)
     : whole;
   const marked = (all as (Rule & { trial?: boolean })[]).map(({ trial, ...own }, at) => ({ trial, own, at }));
   const rules = marked.filter(({ trial }) => !trial).map(({ own }) => own);
@@ -169,6 +131,22 @@ export function readSite(written: Table, position = 0, directory = '.'): Written
   };
 }
 
+/**
+ * Gives a site whose preset is in shadow mode what that needs to reach the origin. The kind of `originAuth` refuses all
+ * writes, so it comes only with a site's own `originAuth`, which would be incomplete without it.
+ */
+function withWayToOrigin(table: Table, whole: WrittenSite): Table {
+  const [{ originHost, originAuth }] = routesOf(whole);
+  const needsKind =
+    originAuth?.kind &&
+    whole.rules?.some((rule) => rule.originAuth && (rule.name === SITE_RULE || !rule.origin));
+  return {
+    ...(originHost && { originHost }),
+    ...table,
+    ...(needsKind && { originAuth: { kind: originAuth.kind, ...(table.originAuth as object) } }),
+  };
+}
+
 /** Reads a site as if nothing were in shadow mode. Its rules keep that key. */
 function readAsLive(written: Table, position: number, directory: string): WrittenSite {
   const whole = withMoreRules(written);
@@ -179,12 +157,19 @@ function readAsLive(written: Table, position: number, directory: string): Writte
   // Checking each of far too many rules would take seconds.
   if (Array.isArray(given.rules) && given.rules.length > RULES_MAX)
     throw invalid(where, `it has ${given.rules.length} rules, and may have at most ${RULES_MAX}`);
-  const stated = withPages(resolveTtl(given, where), directory, where);
+  const hasOnlyFolders =
+    given.origin === undefined && Array.isArray(given.folders) && given.folders.length > 0;
+  if (hasOnlyFolders) checkOnlyFolders(given, where);
+  const stated = withPages(
+    resolveTtl(hasOnlyFolders ? { ...given, origin: NO_ORIGIN } : given, where),
+    directory,
+    where,
+  );
   readTable(siteTable, stated, where);
-  const chosen = stated.preset === undefined ? undefined : readTable(presetChoice(), stated, where).preset;
-  const { preset, defaults, forOrigin } =
-    chosen === undefined ? NO_PRESET : readPreset(chosen, presetText(chosen));
-  const table = withFileHosts(stated, forOrigin);
+  const { preset, defaults, forOrigin } = chosenPreset(stated, where);
+  const known = withPublicOrigin(stated, forOrigin);
+  const table = known.fileHosts && preset?.name === 'cargo' ? { ...impliedUrlOf(stated), ...known } : known;
+  const folders = readFolders(stated, directory, where);
   const normalise = { ...(defaults.normalise as Table), ...(table.normalise as Table) };
   const {
     originHost,
@@ -195,7 +180,7 @@ function readAsLive(written: Table, position: number, directory: string): Writte
   const onSite = SETTING_NAMES.filter((setting) => !(setting in FIELDS));
   // Every release reads one origin and a fixed `originHost`. Anything else needs the order of the rules.
   const isList = Array.isArray(table.origin) && table.origin.length > 1;
-  const isHostRuled = isList || preset !== undefined || originHost === OWN_HOST;
+  const isHostRuled = isList || preset !== undefined || table.trial === true || originHost === OWN_HOST;
   if (isList) onSite.push('origin');
   if (isHostRuled) onSite.push('originHost');
   if (address === 'passed') onSite.push('clientAddress');
@@ -208,11 +193,27 @@ function readAsLive(written: Table, position: number, directory: string): Writte
     ...(watch.length > 0 && { watch }),
     ...(rules.length > 0 && { rules }),
     ...(preset && { preset }),
+    ...(folders.length > 0 && { folders }),
   };
   checkRoutes(site, where);
   // Drop the preset's file hosts if the rules allow only the index, or no client could follow its links.
   if (table.fileHosts && !stated.fileHosts && refusesFiles(site))
     return readAsLive({ ...written, fileHosts: [] }, position, directory);
+  const tables = (stated.folders ?? []) as Table[];
+  const closed = folders.map(
+    (one, at) => one.settings.fileHosts && !tables[at]?.fileHosts && refusesFiles(site, one),
+  );
+  if (closed.some(Boolean))
+    return readAsLive(
+      {
+        ...written,
+        folders: (written.folders as Table[]).map((one, at) =>
+          closed[at] ? { ...one, fileHosts: [] } : one,
+        ),
+      },
+      position,
+      directory,
+    );
   const isOwn = (url: URL | null) => !url || site.hosts.includes('*') || site.hosts.includes(url.hostname);
   const foreign = watch.find((entry) => !isOwn(URL.parse(entry)));
   if (foreign)
@@ -223,32 +224,19 @@ function readAsLive(written: Table, position: number, directory: string): Writte
   return site;
 }
 
-/**
- * Adds what the preset knows about a public origin. Only such a site thus uses `fileHosts`, which earlier releases cannot read,
- * and not with an empty list.
- */
-function withFileHosts(table: Table, forOrigin: ReadPreset['forOrigin'] = {}): Table {
-  const names = [table.origin].flat().map((url) => URL.parse(String(url))?.hostname);
-  const [name, known = {}] = Object.entries(forOrigin).find(([one]) => names.includes(one)) ?? [];
-  // Take only the file hosts if the list has another server, whose Host must stay as it is.
-  const fitting = names.every((one) => one === name) ? known : picked(known, ['fileHosts']);
-  const { fileHosts = [], ...rest }: Table = { ...fitting, ...table };
-  if ((fileHosts as unknown[]).length === 0) return rest;
-  // With a certificate of its own, the site is known to have HTTPS under its name.
-  const [host = '*'] = table.hosts as string[];
-  const isKnown = table.preset === 'cargo' && table.certificate !== undefined && host !== '*';
-  return { ...(isKnown && { publicUrl: `https://${host}` }), ...rest, fileHosts };
-}
-
-/** Whether rules that are not in shadow mode respond to every request for the folders of the file hosts. */
-function refusesFiles({ hosts, rules = [] }: Pick<Site, 'hosts' | 'rules'>): boolean {
-  const live = { rules: rules.filter((own: Rule & { trial?: boolean }) => !own.trial) };
+/** Whether rules that are not in shadow mode respond to every request for the file hosts of a site, or of its folder. */
+function refusesFiles(
+  { hosts, rules = [], folders }: Pick<Site, 'hosts' | 'rules' | 'folders'>,
+  folder?: Folder,
+): boolean {
+  const live = {
+    rules: rules.filter((own: Rule & { trial?: boolean }) => !own.trial),
+    ...(folders && { folders }),
+  };
   return hosts.every((host) => {
-    const { fileHosts = [] } = effectiveRulesOf(live, host, '/').settings;
-    const folders = fileHosts.map((server) => `${folderOf(server)}/`);
-    return folders.every((path) =>
-      alwaysActs({ ...effectiveRulesOf(live, host, path), bypassers: [] }, path),
-    );
+    const { fileHosts = [] } = effectiveRulesOf(live, host, withFolder(folder, '/')).settings;
+    const paths = fileHosts.map((server) => withFolder(folder, `${filesPathOf(server)}/`));
+    return paths.every((path) => alwaysActs({ ...effectiveRulesOf(live, host, path), bypassers: [] }, path));
   });
 }
 
@@ -259,47 +247,3 @@ function withMoreRules(table: Table): Table {
     ? { ...rest, rules: [...rules, ...moreRules] }
     : table;
 }
-
-interface ReadPreset {
-  readonly preset: Preset;
-  /** Its keys that rules cannot have. */
-  readonly defaults: Table;
-  readonly forOrigin: Readonly<Record<string, Table>> | undefined;
-}
-
-/** Reads the file of a preset. Throws `CHARTER_INVALID`. */
-export function readPreset(name: string, text: string): ReadPreset {
-  const table = parse(text);
-  const where = `preset ${name}`;
-  readTable(presetTable, table, where);
-  const rules = rulesIn(table, SETTING_NAMES, where).map((own) => ({
-    ...own,
-    name: own.name === SITE_RULE ? name : `${name}/${own.name}`,
-  }));
-  return {
-    preset: { name, rules },
-    defaults: picked(table, Object.keys(DEFAULTS)),
-    forOrigin: table.forOrigin as ReadPreset['forOrigin'],
-  };
-}
-
-/** Returns the checked rules of a table with their names, and then one rule with its `settings`, if it has any. */
-function rulesIn(table: Table, settings: readonly string[], where: string): Rule[] {
-  const rules = ((table.rules ?? []) as Table[]).map((own, at) => ({ name: `rule-${at + 1}`, ...own }));
-  const names = new Set<string>();
-  const twice = rules.find(({ name }) => names.size === names.add(name).size);
-  if (twice) throw invalid(where, `two rules have the name ${twice.name}`);
-  const outside = picked(table, settings);
-  if (Object.keys(outside).length > 0) {
-    readTable(rule, outside, where);
-    rules.push({ name: SITE_RULE, ...outside });
-  }
-  const text = JSON.stringify(rules);
-  if (text.length > RULES_LENGTH_MAX)
-    throw invalid(where, `the rules have ${text.length} characters, at most ${RULES_LENGTH_MAX}`);
-  // Plain data, as the charter's document returns it.
-  return JSON.parse(text);
-}
-
-const picked = (table: Table, keys: readonly string[]): Table =>
-  Object.fromEntries(Object.entries(table).filter(([key]) => keys.includes(key)));

@@ -113,7 +113,7 @@ function expectationOf({ type, expected, requirement }: Issue): string {
   );
 }
 
-const shownName = (name: string): string => (/^[\w./-]{1,64}$/.test(name) ? name : shown(name));
+export const shownName = (name: string): string => (/^[\w./-]{1,64}$/.test(name) ? name : shown(name));
 
 function shown(value: unknown): string {
   const text = inlineToml(value);

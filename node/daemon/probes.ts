@@ -2,7 +2,7 @@ import { request as requestHttp } from 'node:http';
 import { request as requestHttps } from 'node:https';
 import { connect } from 'node:net';
 import type { PortProbe, ProbeOutcome, Probes } from '../../actors/steering/prober.ts';
-import { mainOriginsOf, routesOf } from '../../protocol/sites/origins.ts';
+import { mainOriginsOf, mainRoutesOf, originsOf } from '../../protocol/sites/origins.ts';
 import { HEALTH_PATH } from '../http/admission/probes.ts';
 import { OriginDialer } from '../http/origins/dialer.ts';
 import type { OriginHealth } from '../http/origins/health.ts';
@@ -50,9 +50,11 @@ export async function probePort(
 export const networkProbes = (health: OriginHealth, proxy?: OutgoingProxy): Probes => ({
   port: probePort,
   origin(site) {
-    const [{ originTls: tls }] = routesOf(site);
-    const attempts = mainOriginsOf(site).map(async (url) =>
-      (await new OriginDialer({ url, tls }, ORIGIN_MS, systemIo, proxy).dial('http/1.1')).destroy(),
+    const servers = mainRoutesOf(site).flatMap((route) =>
+      originsOf(site, route).map((url) => ({ url, tls: route.originTls })),
+    );
+    const attempts = servers.map(async (server) =>
+      (await new OriginDialer(server, ORIGIN_MS, systemIo, proxy).dial('http/1.1')).destroy(),
     );
     return Promise.any(attempts).then(Boolean, () => false);
   },

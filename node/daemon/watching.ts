@@ -9,7 +9,7 @@ import { key16Of } from '../../protocol/core/ids.ts';
 import type { Database } from '../../protocol/core/ports/database.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
-import { mainOriginsOf } from '../../protocol/sites/origins.ts';
+import { effectiveRulesOfKey } from '../../protocol/sites/effective-rules.ts';
 import type { Config } from '../config/config.ts';
 import type { Edge } from '../http/edge.ts';
 import { Check, type CheckDeps } from '../http/watching/check.ts';
@@ -71,7 +71,7 @@ export async function openWatching(
     table: database.table(WATCHES),
     versions,
     failures: await IndexFailures.open(database.table(FAILED_CHECKS), metrics),
-    paceOf: (site) => background.ofServers(mainOriginsOf(site)).pace,
+    paceOf: (site, index) => background.of({ site, effectiveRules: effectiveRulesOfKey(site, index) }).pace,
     check: (site, watch, signal, isUrgent) => new Check(deps, site, watch, signal, isUrgent).run(),
   };
 }

@@ -8,6 +8,7 @@ import { isRefusal } from '../../protocol/core/origin-statuses.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
 import { STORED_HEAD_BYTES, WHOLE_BYTES_MAX } from '../../protocol/core/slices.ts';
 import { hostName } from '../../protocol/sites/key.ts';
+import { hasWatches } from '../../protocol/sites/watching.ts';
 import type { Refusal } from './admission/admission.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { OnServed, RequestRecorder } from './cache/observation.ts';
@@ -152,7 +153,7 @@ export class Reports {
     scheme.count(request.secure, count);
     if (options.makesBackgroundRequests) prefetcher.served(requested, at, served);
     this.#ahead.pulls.served(requested, served);
-    if (resolved.site.watch) deps.watch?.(requested, served);
+    if (hasWatches(resolved.site)) deps.watch?.(requested, served);
     if (shareable && !isRefusal(status) && weight !== 0) this.#context.repeated.count(requested, stored, at);
     // Read the cookies only now and then. Doing so for each hit would cost a tenth of its time.
     if (stored && (!stored.readers || (stored.readers === 'members' && at >= stored.watchedUntil)))

@@ -37,6 +37,7 @@ export function checkReadings(site: Site, host: string, target: string, request:
     actionOf(effectiveRules, request)?.kind === 'respond';
   if (!literal || isAnswered(literal)) return;
   const differs = ({ settings }: EffectiveRules) =>
+    settings.folder?.path !== literal.settings.folder?.path ||
     GUARDS.some((name) => !isDeepStrictEqual(settings[name], literal.settings[name]));
   const isLimited = (effectiveRules: EffectiveRules) => {
     const [own, other] = [limitersOf(literal, request), limitersOf(effectiveRules, request)];

@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
 import type { Site } from '../cluster/charter/charter.ts';
+import { NO_ORIGIN } from '../cluster/charter/folder.ts';
 import { LIMIT_NAMES, type LimitName } from '../cluster/charter/limits.ts';
 import { type Rule, SITE_RULE, settingsOf } from '../cluster/charter/rule.ts';
 import {
@@ -11,9 +12,11 @@ import {
 } from '../cluster/charter/rule-settings.ts';
 import { hasAddress } from '../cluster/charter/variables.ts';
 import { BoundedMap } from '../core/bounded-map.ts';
+import { getOrCreate } from '../core/maps.ts';
 import { hash32 } from '../core/math/rendezvous.ts';
 import { holdsForResponse, type Test, testsOf } from './conditions.ts';
-import { hostedFileAt } from './file-hosts.ts';
+import { hostedFileAt, linkSettingsOf } from './file-hosts.ts';
+import { expansionOf, namesFolder, withoutFolder } from './folders.ts';
 import {
   capturesOf,
   comparablePath,
@@ -30,7 +33,7 @@ import { candidateOf, isShadowKey } from './shadow-rules.ts';
 
 // How the rules of a site combine for one URL. Unlike with an nginx `location`, every matching rule contributes. For
 // each setting, the first rule that has it wins: the site's rules, then the site's own settings, then its preset.
-// Tables, such as `responseHeaders`, are merged entry by entry in the same order.
+// Folders are rules too (`folders.ts`). Tables, such as `responseHeaders`, are merged entry by entry in the same order.
 //
 // One rule sets `lifetime` for /img/*, and a later one sets `lifetime` and `requestHeaders` for /*. Then /img/a.png
 // gets the lifetime of the first and the headers of the second. The headers shape the origin's response, so they enter
@@ -50,7 +53,8 @@ const RESPONSES_MAX = 32;
 export const CONFIG_HASH_LENGTH = 16;
 
 /** The parts of a site that decide its rules. Results are memoized for the object, so it must not change. */
-export type RuledSite = Pick<Site, 'rules' | 'preset' | 'clientAddress' | 'trial'>;
+export type RuledSite = Pick<Site, 'rules' | 'preset' | 'clientAddress' | 'trial' | 'folders'> &
+  Partial<Pick<Site, 'origin'>>;
 
 export interface CompiledRule extends UrlConditions {
   readonly name: string;
@@ -88,6 +92,8 @@ export interface EffectiveRules {
   readonly rewritten: string | undefined;
   /** Hash of the settings that shape the origin's response; empty if there are none. */
   readonly configHash: string;
+  /** The hashes that releases up to 0.7.0 have given the same response. The first is for these very settings. */
+  readonly formerHashes: readonly string[];
   /** Whether a header of the response may have the client's address. */
   readonly showsAddress: boolean;
   /** Set if a rule has a response condition. `settings` lacks such rules, and `sources` has them last. */
@@ -107,9 +113,24 @@ export const NO_RULES: EffectiveRules = {
   overruledBy: undefined,
   rewritten: undefined,
   configHash: '',
+  formerHashes: [],
   showsAddress: false,
   forResponse: undefined,
 };
+
+/** Responds where a site has no origin. */
+const NOT_FOUND: CompiledRule = {
+  name: 'no-folder',
+  written: { name: 'no-folder', respond: 404 },
+  settings: { respond: 404 },
+  host: undefined,
+  path: undefined,
+  tests: [],
+};
+
+/** Whether a response that was fetched under `configHash` is the one that these rules would fetch. */
+export const fitsConfig = (rules: EffectiveRules, configHash = ''): boolean =>
+  rules.configHash === configHash || rules.formerHashes.includes(configHash);
 
 /** The rules that have the same conditions on the URL, each with its position. */
 interface Group extends UrlConditions {
@@ -137,14 +158,16 @@ interface Applied {
 /** Recent results, by a hash of the path. A miss asks for its own several times, and a preset has hundreds of patterns. */
 const recent = new Array<Applied | undefined>(256).fill(undefined);
 
-/** Returns the rules of a site in the order in which they apply: its own, its settings, and those of its preset. */
-export function rulesOf({ rules = [], preset, clientAddress }: RuledSite): Rule[] {
+/** Returns the rules of a site in the order in which they apply: its own, those of its folders, its settings, and the presets. */
+export function rulesOf({ rules = [], preset, clientAddress, folders = [] }: RuledSite): Rule[] {
   // These settings are older than rules, and have their own place in the charter.
   const older = clientAddress === undefined ? {} : { clientAddress };
   const onSite = { name: SITE_RULE, ...older, ...rules.find(({ name }) => name === SITE_RULE) };
   return [
     ...rules.filter(({ name }) => name !== SITE_RULE),
+    ...folders.flatMap((folder) => expansionOf(folder).own),
     ...(Object.keys(onSite).length > 1 ? [onSite] : []),
+    ...folders.flatMap((folder) => expansionOf(folder).ofPreset),
     ...(preset?.rules ?? []),
   ];
 }
@@ -203,7 +226,7 @@ function groupOf(rules: readonly (readonly [number, Rule])[]): Group {
  * @param target canonical; the query does not count
  */
 export function effectiveRulesOf(site: RuledSite, host: string, target: string): EffectiveRules {
-  if (!site.rules && !site.preset && site.clientAddress === undefined) return NO_RULES;
+  if (!site.rules && !site.preset && !site.folders && site.clientAddress === undefined) return NO_RULES;
   const path = withoutQuery(target);
   const slot = hash32(path) % recent.length;
   const known = recent[slot];
@@ -234,12 +257,17 @@ function apply(site: RuledSite, host: string, path: string): EffectiveRules {
   let effectiveRules = combinations.get(positions);
   if (!effectiveRules) {
     const members = matching.flatMap((group) => group.members).sort(([a], [b]) => a - b);
-    effectiveRules = combine(members.map(([, rule]) => rule));
+    effectiveRules = combine(
+      site,
+      members.map(([, rule]) => rule),
+    );
     combinations.set(positions, effectiveRules);
   }
   const { settings } = effectiveRules;
-  return settings.rewrite === undefined || hostedFileAt(settings, path)
-    ? effectiveRules
+  if (settings.rewrite === undefined && !settings.fileHosts && !settings.publicUrl) return effectiveRules;
+  const inner = withoutFolder(settings.folder, path);
+  return settings.rewrite === undefined || hostedFileAt(settings, inner)
+    ? withOwnHash(effectiveRules, inner)
     : withRewrite(effectiveRules, path);
 }
 
@@ -251,6 +279,10 @@ export function effectiveRulesOfKey(site: RuledSite, key: string): EffectiveRule
   const slash = key.indexOf('/');
   return effectiveRulesOf(isShadowKey(key) ? candidateOf(site) : site, key.slice(0, slash), key.slice(slash));
 }
+
+/** Returns the path and query that the origin gets for a target, without the origin's base path. */
+export const originTargetOf = ({ settings, rewritten }: EffectiveRules, target: string): string =>
+  rewritten === undefined ? withoutFolder(settings.folder, target) : rewritten + target.replace(/^[^?]*/, '');
 
 /** Removes the query, and the number of a slice. */
 export function withoutQuery(target: string): string {
@@ -268,14 +300,16 @@ export const deciderOf = (
     ({ setting, entries }) => setting === name && (entry === undefined || entries?.includes(entry)),
   )?.rule;
 
-function decide(matching: readonly CompiledRule[]): Decided {
-  const values: Record<string, unknown> = {};
+function decide(matching: readonly CompiledRule[], folder?: Settings['folder']): Decided {
+  const values: Record<string, unknown> = { ...(folder && { folder }) };
+  const ofOrigin = folder ? matching.filter(({ written }) => namesFolder(written, folder.path)) : matching;
   const sources: SettingSource[] = [];
   for (const setting of SETTING_NAMES) {
-    const { isTable, isPerRequest, belongsTo } = SETTINGS[setting];
+    const { isTable, isPerRequest, isForOneOrigin, belongsTo } = SETTINGS[setting];
     if (isPerRequest) continue;
-    const owner = belongsTo === undefined ? undefined : matching.find((rule) => belongsTo in rule.settings);
-    for (const rule of owner && owner.name !== SITE_RULE ? [owner] : matching) {
+    const owner = belongsTo === undefined ? undefined : ofOrigin.find((rule) => belongsTo in rule.settings);
+    const rules = isForOneOrigin ? ofOrigin : matching;
+    for (const rule of owner && owner.name !== SITE_RULE ? [owner] : rules) {
       const value = rule.settings[setting];
       if (value === undefined) continue;
       if (!isTable) {
@@ -295,27 +329,47 @@ function decide(matching: readonly CompiledRule[]): Decided {
 
 export const needsResponse = ({ written }: CompiledRule): boolean => Boolean(written.type ?? written.status);
 
-function byResponse(matching: readonly CompiledRule[]): EffectiveRules['forResponse'] {
+function byResponse(
+  matching: readonly CompiledRule[],
+  folder: Settings['folder'],
+): EffectiveRules['forResponse'] {
   const known = new BoundedMap<string, Decided>(RESPONSES_MAX);
   return (sent, contentType = '') => {
     const status = sent === 206 || sent === 304 ? 200 : sent;
     const type = contentType.replace(/;.*/s, '').trim().toLowerCase();
     const name = `${status} ${type}`;
     const decided =
-      known.get(name) ?? decide(matching.filter(({ written }) => holdsForResponse(written, status, type)));
+      known.get(name) ??
+      decide(
+        matching.filter(({ written }) => holdsForResponse(written, status, type)),
+        folder,
+      );
     known.set(name, decided);
     return decided;
   };
 }
 
-function combine(matching: readonly CompiledRule[]): EffectiveRules {
-  if (matching.length === 0) return NO_RULES;
-  const { settings, sources: certain } = decide(matching.filter((rule) => !needsResponse(rule)));
+function folderAmong({ folders }: RuledSite, rules: readonly CompiledRule[]): Settings['folder'] {
+  const found = folders?.find(({ path }) => rules.some(({ written }) => written.folder === path));
+  return found && { path: found.path, ...(found.preset && { preset: found.preset.name }) };
+}
+
+function combine(site: RuledSite, all: readonly CompiledRule[]): EffectiveRules {
+  if (all.length === 0 && site.origin !== NO_ORIGIN) return NO_RULES;
+  const folder = folderAmong(site, all);
+  const matching = folder ? all.filter(({ written }) => !site.preset?.rules.includes(written)) : all;
+  const { settings, sources: certain } = decide(
+    matching.filter((rule) => !needsResponse(rule)),
+    folder,
+  );
   const sources = [...certain, ...matching.filter(needsResponse).flatMap((rule) => decide([rule]).sources)];
   const ignoresOrigin = settings.ignore?.some((what) => what !== 'reload');
   const overruledBy =
     deciderOf({ sources }, 'lifetime') ?? (ignoresOrigin ? deciderOf({ sources }, 'ignore') : undefined);
-  const responders = candidates(matching, 'respond');
+  const responders = candidates(
+    site.origin === NO_ORIGIN && !settings.origin ? withoutOrigin(matching) : matching,
+    'respond',
+  );
   const bypassers = candidates(matching, 'bypass');
   const isDecisive = (rule: CompiledRule) =>
     sources.some((source) => source.rule === rule) ||
@@ -329,17 +383,20 @@ function combine(matching: readonly CompiledRule[]): EffectiveRules {
     limiters: limitersIn(matching),
     overruledBy,
     rewritten: undefined,
-    configHash: configHashOf(
-      withoutSiteOrigin(settings, sources),
-      overruledBy !== undefined,
-      settings.nextAfter404 ? settings.origin : undefined,
-    ),
+    configHash: configHashOf({ settings, sources, overruledBy }),
+    formerHashes: [],
     showsAddress: matching.some((rule) =>
       Object.values(rule.settings.responseHeaders ?? {}).some(hasAddress),
     ),
-    forResponse: matching.some(needsResponse) ? byResponse(matching) : undefined,
+    forResponse: matching.some(needsResponse) ? byResponse(matching, folder) : undefined,
   };
 }
+
+/** Gives 404 to each request to which no rule responds, also to one that `respond = false` lets through. */
+const withoutOrigin = (matching: readonly CompiledRule[]): CompiledRule[] => [
+  ...matching.map((rule) => (rule.settings.respond === false ? { ...NOT_FOUND, tests: rule.tests } : rule)),
+  NOT_FOUND,
+];
 
 /** Returns the rules with a setting up to the first one that always holds, without those that could change nothing. */
 function candidates(
@@ -368,18 +425,36 @@ function withoutSiteOrigin(settings: Settings, sources: readonly SettingSource[]
 }
 
 /** Stored replicas and signatures contain the result, so it must stay the same for the settings of a release. */
-function configHashOf(settings: Settings, isOverruled: boolean, searched?: readonly string[]): string {
+function configHashOf(decided: Decided & Pick<EffectiveRules, 'overruledBy'>): string {
+  const settings = withoutSiteOrigin(decided.settings, decided.sources);
+  const isOverruled = decided.overruledBy !== undefined;
   const parts = SETTING_NAMES.toSorted().flatMap((name) => {
     const part =
       settings[name] === undefined ? undefined : (SETTINGS[name] as Setting).configHash?.(settings[name]);
     return part === undefined ? [] : [[name, part]];
   });
   // Origins that are searched have different files, so their order decides the response.
-  if (searched) parts.push(['nextAfter404', searched]);
+  if (settings.nextAfter404 && decided.settings.origin) parts.push(['nextAfter404', decided.settings.origin]);
+  if (settings.folder) parts.push(['folder', settings.folder.path]);
   return parts.length === 0 && !isOverruled ? '' : digest([isOverruled, parts]);
 }
 
 const digest = (parts: unknown): string => hash('sha256', JSON.stringify(parts)).slice(0, CONFIG_HASH_LENGTH);
+
+const narrowed = new WeakMap<EffectiveRules, Map<string, EffectiveRules>>();
+
+/** Leaves out of the config hash the `fileHosts` and `publicUrl` on which the response for a path does not depend. */
+function withOwnHash(rules: EffectiveRules, originPath: string): EffectiveRules {
+  const { fileHosts, publicUrl, ...others } = rules.settings;
+  if (!fileHosts && !publicUrl) return rules;
+  const { own, former } = linkSettingsOf(rules.settings, originPath);
+  const hashOf = (links: Settings) => configHashOf({ ...rules, settings: { ...others, ...links } });
+  const known = getOrCreate(narrowed, rules, () => new Map());
+  return getOrCreate(known, JSON.stringify(own), () => {
+    const formerHashes = [...new Set(former.map(hashOf))];
+    return { ...rules, configHash: hashOf(own), formerHashes };
+  });
+}
 
 /** Returns a template with the texts that the stars of a rule's `path` match. */
 export const filledIn = (template: string, rule: CompiledRule, path: string): string =>
@@ -391,5 +466,12 @@ function withRewrite(effectiveRules: EffectiveRules, path: string): EffectiveRul
   // A star can take part of a segment: `/img*` turns `/img../secret` into `/files/../secret`.
   if (/\/\.\.?(?:[/;]|$)/.test(comparablePath(rewritten)))
     return { ...effectiveRules, responders: [{ ...rule, settings: { respond: 400 } }] };
-  return { ...effectiveRules, rewritten, configHash: digest([effectiveRules.configHash, rewritten]) };
+  const { configHash, formerHashes } = withOwnHash(effectiveRules, rewritten);
+  const withPath = (inner: string) => digest([inner, rewritten]);
+  return {
+    ...effectiveRules,
+    rewritten,
+    configHash: withPath(configHash),
+    formerHashes: formerHashes.map(withPath),
+  };
 }

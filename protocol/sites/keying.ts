@@ -12,7 +12,7 @@ const keyings = new WeakMap<KeyedSite, Keying>();
 
 /** Returns how the URLs of a site become cache keys: by `normalise`, and by `key.query` of its rules. */
 export function keyingOf(site: KeyedSite): Keying {
-  if (!site.rules && !site.preset) return site.normalise;
+  if (!site.rules && !site.preset && !site.folders) return site.normalise;
   let keying = keyings.get(site);
   if (!keying) {
     const queryRule: Keying['queryRule'] = (host, path) => {

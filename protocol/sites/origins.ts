@@ -1,4 +1,5 @@
 import type { Site } from '../cluster/charter/charter.ts';
+import { NO_ORIGIN } from '../cluster/charter/folder.ts';
 import { OWN_HOST } from '../cluster/charter/origin-settings.ts';
 import { SITE_RULE, settingsOf } from '../cluster/charter/rule.ts';
 import type { Settings } from '../cluster/charter/rule-settings.ts';
@@ -10,6 +11,9 @@ import { holds, listed, matches, type Pattern, patternOf } from './patterns.ts';
 export interface Route extends Pick<Settings, 'originHost' | 'originTls' | 'originAuth' | 'nextAfter404'> {
   /** Name of the rule with these settings. */
   readonly rule: string;
+  /** Path of the folder, if that rule is a folder's. */
+  readonly folder?: string;
+  /** Empty for a site that has only folders. */
   readonly origin: readonly string[];
 }
 
@@ -19,29 +23,37 @@ export function routesOf(site: RuledSite & Pick<Site, 'origin' | 'originHost'>):
     .filter(
       (rule) => rule.origin || rule.originHost || rule.originTls || rule.originAuth || rule.nextAfter404,
     )
-    .map((rule) => ({ rule: rule.name, ...settingsOf(rule) }));
+    .map((rule) => ({ rule: rule.name, path: rule.folder, ...settingsOf(rule) }));
   const isGeneral = ({ rule }: { rule: string }) => rule === SITE_RULE || rule === site.preset?.name;
-  const first: Route = { rule: SITE_RULE, origin: [site.origin] };
+  const first: Route = { rule: SITE_RULE, origin: site.origin === NO_ORIGIN ? [] : [site.origin] };
   const { originHost } = site;
   const general = rules
     .filter(isGeneral)
     .reduceRight(overlaid, { ...first, ...(originHost && { originHost }) });
   const others = rules
     .filter((rule) => !isGeneral(rule))
-    .map((rule) => overlaid(rule.origin ? first : general, rule));
+    .map((rule) => ({
+      ...overlaid(rule.origin ? first : general, rule),
+      ...(rule.path && { folder: rule.path }),
+    }));
   return [{ ...general, rule: SITE_RULE }, ...others];
 }
 
-/** Returns a route for each file host of a site. It gets its own name, and only the authorities of the origin. */
+/** Returns a route for each file host of a site. It gets its own name, and of the origin's settings only the authorities. */
 export function fileRoutesOf(site: Parameters<typeof routesOf>[0]): Route[] {
-  const ca = routesOf(site)[0].originTls?.ca;
+  const routes = routesOf(site);
   return rulesOf(site).flatMap((rule) =>
-    (fileHostsOf(settingsOf(rule)) ?? []).map((server) => ({
-      rule: rule.name,
-      origin: [server],
-      originHost: OWN_HOST,
-      ...(ca && { originTls: { ca } }),
-    })),
+    (fileHostsOf(settingsOf(rule)) ?? []).map((server) => {
+      const { name, folder } = rule;
+      const ca = routes.find((route) => route.folder === folder)?.originTls?.ca;
+      return {
+        rule: name,
+        ...(folder && { folder }),
+        origin: [server],
+        originHost: OWN_HOST,
+        ...(ca && { originTls: { ca } }),
+      };
+    }),
   );
 }
 
@@ -53,9 +65,15 @@ export const originsOf = (
 
 const mainOrigins = new WeakMap<object, readonly string[]>();
 
-/** Returns the origins of the URLs for which no rule names others. Memoized. */
+/** Returns the route of the URLs for which no rule names another, or those of the folders if the site has only them. */
+export function mainRoutesOf(site: Parameters<typeof routesOf>[0]): Route[] {
+  const [first, ...others] = routesOf(site);
+  return first.origin.length > 0 ? [first] : others.filter(({ folder }) => folder);
+}
+
+/** Returns the origins of `mainRoutesOf`. The site counts as down while all of them are. Memoized. */
 export function mainOriginsOf(site: Parameters<typeof routesOf>[0]): readonly string[] {
-  const origins = mainOrigins.get(site) ?? originsOf(site, routesOf(site)[0]);
+  const origins = mainOrigins.get(site) ?? mainRoutesOf(site).flatMap((route) => originsOf(site, route));
   mainOrigins.set(site, origins);
   return origins;
 }

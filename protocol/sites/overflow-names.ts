@@ -42,5 +42,5 @@ export function originalHost(
 /** Returns the name that a certificate needs for the redirects in a zone. */
 export const overflowWildcard = (zone: string): string => `*.r.${zone.replace(/\.$/, '').toLowerCase()}`;
 
-export const usesOverflow = (site: Pick<Site, 'rules' | 'preset'>): boolean =>
+export const usesOverflow = (site: Pick<Site, 'rules' | 'preset' | 'folders'>): boolean =>
   rulesOf(site).some((rule) => rule.overflow);

@@ -5,6 +5,7 @@ import { hash32 } from '../core/math/rendezvous.ts';
 import type { Replica } from '../core/replica.ts';
 import { sliceOf } from '../core/slices.ts';
 import { effectiveRulesOfKey, rulesOf } from './effective-rules.ts';
+import { folderOfKey } from './folders.ts';
 import { requestedTarget } from './key.ts';
 import { keyingOf, queryRulesOf } from './keying.ts';
 import { routesOf } from './origins.ts';
@@ -20,6 +21,7 @@ import { Sites } from './sites.ts';
 //
 // - Origins continue each other if their lists overlap, so a move by way of a list with both keeps the cache. A
 //   return to an earlier origin takes that back, or a wrong origin would last if it has the same spare as the right one.
+// - The origin of a folder is in the config hash, so a move of the site leaves its folders alone.
 // - An origin that is not told the client's address may send what only the PoP's network may see. Such a response is set
 //   aside once the address is stated again.
 // - While another site has a host, purges of its URLs name that site. So the host returns without its responses.
@@ -76,7 +78,7 @@ export type Stamped = Pick<Replica, 'site' | 'key' | 'provenance'> & Partial<Pic
 /** Returns a number for each origin of a site, together with the host name that it gets. */
 export function originHashesOf(site: Site): number[] {
   const [{ origin, originHost = '' }] = routesOf(site);
-  return origin.map((url) =>
+  return (origin.length > 0 ? origin : [site.origin]).map((url) =>
     hash32(JSON.stringify([(URL.parse(url)?.href ?? url).replace(/\/+$/, ''), originHost])),
   );
 }
@@ -200,18 +202,22 @@ const isBefore = ({ requestedAt, provenance }: Stamped, end: Instant | undefined
 /** The periods of all sites at one PoP. Those of a removed site stay, in case it returns. */
 export class SitePeriods {
   readonly #histories: Map<SiteId, SiteHistory>;
+  #sites = new Map<SiteId, Site>();
 
   constructor(histories: Iterable<readonly [SiteId, SiteHistory]> = []) {
     this.#histories = new Map(histories);
   }
 
   copy(): SitePeriods {
-    return new SitePeriods(this.#histories);
+    const copy = new SitePeriods(this.#histories);
+    copy.#sites = this.#sites;
+    return copy;
   }
 
   /** Notes that a charter is in effect from `now` on. Returns the histories to save. */
   follow(sites: readonly Site[], version: number, now: Instant): [SiteId, SiteHistory][] {
     const before = new Map(this.#histories);
+    this.#sites = new Map(sites.map((site) => [site.id, site]));
     const hostsOf = hostsUnder(sites, before, now);
     for (const site of sites)
       this.#histories.set(site.id, continued(before.get(site.id), site, version, now));
@@ -261,15 +267,18 @@ export class SitePeriods {
     const current = periods.at(-1)!;
     const { lineage, secret } = current;
     const since = periods.filter(({ until }) => !until || isBefore(response, until));
-    if (since[0]?.lineage !== lineage || since.slice(1).some((later) => later.secret !== secret)) return true;
-    if (wasPrivileged(since[0], current, key)) return true;
+    const isInFolder = folderOfKey(this.#sites.get(response.site) ?? {}, key) !== undefined;
+    const [first = current, ...later] = since;
+    const hasMoved = isInFolder ? first.lineage === UNKNOWN_LINEAGE : first.lineage !== lineage;
+    if (hasMoved || later.some((one) => one.secret !== secret) || wasPrivileged(first, current, key))
+      return true;
     return periods.some(
       ({ until, lineage: own }, at) =>
         until !== undefined &&
         provenance !== undefined &&
         provenance.acceptedAt > until.real - SPREAD_MS &&
         isBefore(response, { real: until.real + SPREAD_MS, demand: until.demand + SPREAD_MS }) &&
-        (own !== periods[at + 1]?.lineage ||
+        ((!isInFolder && own !== periods[at + 1]?.lineage) ||
           periods.slice(at, at + 2).some((one) => wasPrivileged(one, current, key))),
     );
   }

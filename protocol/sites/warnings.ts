@@ -3,9 +3,12 @@ import type { Site } from '../cluster/charter/charter.ts';
 import { COUNTRY_POSITIONS } from '../cluster/charter/countries.ts';
 import { OWN_HOST, originHost, origins } from '../cluster/charter/origin-settings.ts';
 import { CONDITIONS, NO_COUNTRY, type Rule, SITE_RULE } from '../cluster/charter/rule.ts';
+import { SETTING_NAMES, SETTINGS } from '../cluster/charter/rule-settings.ts';
 import { VARIABLES } from '../cluster/charter/variables.ts';
 import { networkSet, parseNetwork } from '../core/networks.ts';
 import { rulesOf } from './effective-rules.ts';
+import { fileHostWarnings } from './file-host-warnings.ts';
+import { namesFolder } from './folders.ts';
 import { checkHeader, checkHeaderName } from './header-misspellings.ts';
 import {
   checkCookie,
@@ -67,8 +70,16 @@ function* checked(key: string, entries: readonly string[] = [], check: SpellingC
 }
 
 function* ofSite(site: CheckedSite): Iterable<string> {
-  for (const text of [...ofFields(site), ...ofOverflow(site), ...ofFileHosts(site)])
+  for (const text of [...ofFields(site), ...ofOverflow(site), ...fileHostWarnings(site), ...ofFolders(site)])
     yield `site ${site.id}: ${text}`;
+  for (const folder of site.folders ?? []) {
+    const texts = [
+      ...fileHostWarnings(site, folder),
+      ...ofSettings({ name: folder.path, ...folder.settings }),
+      ...checked('watch', folder.watch, checkPath),
+    ];
+    for (const text of texts) yield `site ${site.id}, folder ${folder.path}: ${text}`;
+  }
   yield* ofSearches(site);
   const hosts = new Set(site.hosts);
   const shadowsOf = shadowsIn(site.rules ?? []);
@@ -103,6 +114,24 @@ function* ofFields(site: CheckedSite): Iterable<string> {
     : 'origin is no base URL such as "https://origin.example.net:8443". It may have no blanks, query or credentials, which belong in `originAuth`, and its port must be below 65536.';
 }
 
+/** Finds what names a folder, but has its effect only on the folder itself. */
+function* ofFolders({ folders = [], rules = [], watch = [] }: CheckedSite): Iterable<string> {
+  const ofOrigins = rules.flatMap((rule) => {
+    const key = rule.origin
+      ? undefined
+      : SETTING_NAMES.find((name) => name in rule && SETTINGS[name].belongsTo === 'origin');
+    return key ? { rule, key } : [];
+  });
+  for (const { path } of folders) {
+    const entry = watch.find((one) => one.includes('*') && one.replace(/^!/, '').startsWith(path));
+    if (entry)
+      yield `watch ${quoted(entry)} has no effect in the folder ${path}. Write it in the \`watch\` of that folder, as ${quoted(entry.replace(path, '/'))}.`;
+    for (const { rule, key } of ofOrigins)
+      if (namesFolder(rule, path))
+        yield `${key} of the rule ${rule.name} has no effect in the folder ${path}. Write it on the folder, or give the rule an \`origin\`.`;
+  }
+}
+
 function* ofOverflow(site: CheckedSite): Iterable<string> {
   if (!usesOverflow(site)) return;
   const { zone, hosts, allow, certificate, certificateNames } = site;
@@ -130,26 +159,6 @@ function* ofSearches(site: CheckedSite): Iterable<string> {
   for (const { rule, origin } of routes.slice(1))
     if (silent.has(rule) && origin.filter((url) => searched.has(serverOf(url))).length > 1)
       yield `site ${site.id}, rule ${rule}: a rule with its own \`origin\` inherits no \`nextAfter404\`, so a later origin responds while the first is down. Add nextAfter404 = true, or false if they have the same files here.`;
-}
-
-function* ofFileHosts(site: CheckedSite): Iterable<string> {
-  const rules = site.rules ?? [];
-  const [hasHosts, publicUrl] = [
-    rules.some((rule) => rule.fileHosts),
-    rules.find((rule) => rule.publicUrl)?.publicUrl,
-  ];
-  const [host = '*'] = site.hosts;
-  if (hasHosts && !publicUrl && site.preset?.name === 'cargo')
-    yield `no crate is cached, because cargo needs a whole URL for them. Add the one that your clients use, such as publicUrl = "https://${host.replace('*', 'crates.example.net')}".`;
-  const guards = hasHosts ? rulesOf(site).filter((rule) => rule.authorize) : [];
-  if (guards.some((rule) => !rule.path && !rule.host))
-    yield 'fileHosts has no effect, because `authorize` covers the whole site, and the origin cannot allow or refuse those files. Write fileHosts = [].';
-  else if (guards.length > 0)
-    yield '`authorize` covers only some URLs, and every client can read the files of `fileHosts` at all others under /_files/. If they are not public, write fileHosts = [], or a rule such as { path = ["/_files/*"], from = ["!10.0.0.0/8"], respond = 403 }.';
-  if (publicUrl && !hasHosts) yield 'publicUrl has no effect without `fileHosts`.';
-  const name = URL.parse(String(publicUrl))?.hostname;
-  if (name && !site.hosts.includes(name) && !site.hosts.includes('*'))
-    yield `publicUrl ${quoted(String(publicUrl))} has none of the names in \`hosts\`, so it does not lead to this site.`;
 }
 
 const checkSiteHost: SpellingCheck = (host) => {

@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { acmeTable } from '../../node/cluster/acme-toml.ts';
 import { charterTable } from '../../node/cluster/charter-toml.ts';
+import { folderTable } from '../../node/cluster/folder-toml.ts';
 import { siteTable } from '../../node/cluster/site-toml.ts';
 import {
   SETTING_NAMES,
@@ -46,6 +47,7 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
     'Which parts of the query are ignored: `{ dropParameters = ["utm_*"], sortParameters = true, ignoreQuery = false }`. A change [keeps the stored responses](../guides/changing.md#the-cache).',
   rules: '[Rules](../guides/rules.md) in their order. `moreRules` continues the list.',
   preset: 'Name of a [preset](../guides/presets.md), whose rules follow your own',
+  folders: 'Up to 256 [folders](#folders), each with an origin and a preset of its own',
   trial:
     '`true` runs the preset in [shadow mode](../guides/changing.md#test-a-rule-in-shadow-mode), without effect on clients',
   certificate:
@@ -57,6 +59,14 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
   dnsPops:
     '`2` names [a second PoP](../guides/dns.md#health-checks) in each DNS response, so that browsers fail over by themselves',
   spotChecks: '`false` switches [spot checks](../guides/changing.md#spot-checks) off',
+};
+
+const FOLDER: Meanings<Omit<typeof folderTable.entries, Exclude<SettingName, 'origin'>>> = {
+  path: 'Such as `"/debian/"`. No folder may lie within another.',
+  origin: 'A base URL or a list, as on a site. It gets each path without the folder.',
+  preset: 'Any preset except `oci`. It applies only in the folder.',
+  watch: 'As on a site, with paths that begin at the folder',
+  watchInterval: 'By default that of the site, or else that of the preset',
 };
 
 const SETTING: Meanings<typeof SETTINGS> = {
@@ -103,11 +113,11 @@ const SETTING: Meanings<typeof SETTINGS> = {
   compress: '`true` [compresses](caching.md#compression) text for clients',
   key: 'The cache key; see [below](#the-cache-key)',
   origin:
-    'Required on a site. A base URL, or [up to 16](../guides/origins.md#several-origins) in order of preference.',
+    'Required on a site without `folders`. A base URL, or [up to 16](../guides/origins.md#several-origins) in order of preference.',
   originHost:
     '`Host` for the origin; by default that of the client. `"$origin"` is the host of the URL in use.',
   originTls:
-    "`name` is the name for SNI, which the certificate must have; by default the host of the URL. `ca` is a PEM file, relative to the TOML file, whose authorities replace the system's. Signing puts them into the charter.",
+    "`name` is the name for SNI, which the certificate must have; by default the host of the URL. `ca` is a PEM file, relative to the TOML file, whose authorities replace the system's for all of `origin`. A file host may use either. Signing puts them into the charter.",
   originTimeout:
     'Maximum time until an origin starts its response; by default `http.originTimeout` or `http.passTimeout`. Connecting has [its own limit](origin-traffic.md#connections-to-the-origin).',
   originAuth: '[Credentials](../guides/origins.md#origins-with-credentials) for the origin',
@@ -117,7 +127,7 @@ const SETTING: Meanings<typeof SETTINGS> = {
   fileHosts:
     'Hosts to which a Python or cargo index links, and whose [files the site serves itself](../guides/presets.md#pypiorg-and-cratesio), such as `["files.example.net"]`. A rule with `path` cannot set it.',
   publicUrl:
-    'The URL of the site for the `config.json` of cargo under `fileHosts`, such as `"https://crates.example.net"`',
+    'The URL of the site, without a folder, for the whole URLs in the indexes of cargo and npm, such as `"https://crates.example.net"`',
   authorize:
     '`"origin"` lets the origin [allow or refuse each client](../guides/origins.md#forward-auth), also for hits (forward auth)',
 };
@@ -185,10 +195,13 @@ export const siteKeysPage = (): string =>
     '# Site and charter keys',
     'Sites are tables `[[sites]]` in the charter of a cluster, or in the [configuration file](../guides/rules.md#add-a-site) of a standalone PoP. If your PoPs run different versions, [some keys wait for the oldest](../guides/upgrading.md#charters).',
     '## Sites',
-    'A site needs `id`, `hosts` and `origin`. Besides these keys, it may have any [setting](#settings).',
+    'A site needs `id`, `hosts`, and `origin` or `folders`. Besides these keys, it may have any [setting](#settings).',
     keysTable(SITE, siteTable.entries),
+    '### Folders',
+    'A [folder](../guides/presets.md#one-host-many-repositories) may also have any setting.',
+    keysTable(FOLDER, folderTable.entries),
     '## Settings',
-    'A setting stands on a site, or in a rule with [conditions](../guides/rules.md#conditions).',
+    'A setting stands on a site, on a folder, or in a rule with [conditions](../guides/rules.md#conditions).',
     table(
       ['setting', 'meaning'],
       SETTING_NAMES.toSorted().map((name) => [code(name), SETTING[name]]),

@@ -21,14 +21,16 @@ import type { OriginPace } from '../../../protocol/placement/origin-pace.ts';
 import type { IssuedPurge } from '../../../protocol/purge/invalidation/purge.ts';
 import { SiteScopes } from '../../../protocol/purge/invalidation/scopes.ts';
 import type { Audience } from '../../../protocol/sites/audience.ts';
+import { folderOfKey } from '../../../protocol/sites/folders.ts';
 import { isCanonicalKey, STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
 import {
+  hasWatches,
   isNamedInWatch,
   isWatched,
   pathOf,
-  WATCH_INTERVAL_MS,
+  watchIntervalOf,
   watchingOf,
 } from '../../../protocol/sites/watching.ts';
 import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../../kernel/actor.ts';
@@ -38,14 +40,14 @@ import type { IndexVersions } from './versions.ts';
 
 /** Number of PoPs that keep the versions of an index: its home PoP, and the next ones to take over. */
 const OWNERS = 3;
-/** Maximum number of watched indexes per site, and of host names per path. Clients can invent both. */
+/** Maximum number of watched indexes per site or folder, and of host names per path. Clients can invent both. */
 const INDEXES_MAX = 1_024;
 const HOSTS_MAX = 8;
 /** Time without a client after which an index is forgotten, real ms. */
 const UNUSED_MS = 7 * 86_400_000;
 /** How far the times of a peer may be in the future, ms. */
 const AHEAD_MS = 3_600_000;
-/** Requests of one PoP to the origin of a site. */
+/** Requests of one PoP to the origin of a site or folder. */
 const REQUESTS: Rate = { perSecond: 1, burst: 16 };
 /** Time in which a PoP that has started finds its peers, and a new home PoP gets the last versions, real ms. */
 const SETTLE_MS = 3_000;
@@ -102,7 +104,7 @@ export interface CheckOutcome {
 
 /** How a PoP reads indexes, and where it keeps them. */
 export interface WatcherPort {
-  paceOf(site: Site): OriginPace;
+  paceOf(site: Site, index: ResourceKey): OriginPace;
   readonly table: Table<Watch>;
   readonly versions: IndexVersions;
   readonly failures: IndexFailures<FailedCheck>;
@@ -126,6 +128,7 @@ export interface WatcherDeps {
 export interface WatchState {
   readonly watch: Watch;
   readonly site: SiteId;
+  readonly folder: string | undefined;
   readonly home: PopId | undefined;
   readonly readAt: number;
   /** The last check by this PoP, with its error, if any. */
@@ -138,6 +141,8 @@ export interface WatchState {
 interface Entry {
   watch: Watch;
   site: Site;
+  /** See `scopeOf`. */
+  scope: string;
   owners: readonly PopId[];
   /** The owners that are up to date with this PoP. */
   told: Set<PopId>;
@@ -184,8 +189,16 @@ const isDropped = (failure: PresageError | undefined, { site, watch }: Entry): b
   failure?.data.isForeign === true && !isNamedInWatch(site, watch.key);
 
 /** Hashes the settings whose change may end a failure. */
-const settingsOf = ({ origin, hosts, watch }: Site): string =>
-  hash('sha256', JSON.stringify([origin, hosts, watch]));
+function settingsOf(site: Site, index: ResourceKey): string {
+  const folder = folderOfKey(site, index);
+  return hash(
+    'sha256',
+    JSON.stringify([folder?.settings ?? site.origin, site.hosts, (folder ?? site).watch]),
+  );
+}
+
+/** Names the site or folder of an index. Each has its own origin, so none uses up the turns or places of another. */
+const scopeOf = (site: Site, index: ResourceKey): string => site.id + (folderOfKey(site, index)?.path ?? '');
 
 /** The watcher of a PoP that makes no requests of its own. The next PoP checks its indexes. */
 function passiveWatcher({ streams }: WatcherDeps): Behavior<Message> {
@@ -200,9 +213,9 @@ class Watcher implements Behavior<Message> {
   readonly #limit: Limit;
   readonly #entries = new Map<ResourceKey, Entry>();
   readonly #checked: Map<ResourceKey, Checked>;
-  readonly #budgets = new Map<SiteId, TokenBucket>();
-  /** The work in progress: one check for each site, and one handover to each peer. */
-  readonly #checks = new Map<SiteId, Promise<unknown>>();
+  readonly #budgets = new Map<string, TokenBucket>();
+  /** The work in progress: one check for each site or folder, and one handover to each peer. */
+  readonly #checks = new Map<string, Promise<unknown>>();
   readonly #handovers = new Set<PopId>();
   readonly #retryAt = new Map<PopId, number>();
   /** Peers that make no requests of their own. */
@@ -292,13 +305,13 @@ class Watcher implements Behavior<Message> {
     const { key } = entry.watch;
     const failed = this.#deps.failures.get(key);
     this.#entries.set(key, entry);
-    if (failed?.settings !== settingsOf(entry.site)) return;
+    if (failed?.settings !== settingsOf(entry.site, key)) return;
     const { clock } = this.#context;
     const failedAt = clock.monotonic() - Math.max(0, clock.now() - failed.at);
     entry.dueAt = failedAt + failed.backoffMs;
     entry.outages = failed.count;
     entry.isDropped = isDropped(failed.error, entry);
-    if (failed.pauseMs > 0) this.#deps.paceOf(entry.site).pause(failed.pauseMs, failedAt);
+    if (failed.pauseMs > 0) this.#deps.paceOf(entry.site, key).pause(failed.pauseMs, failedAt);
     if (!this.#checked.has(key))
       this.#checked.set(key, { ...UNCHECKED, checkedAt: failed.at, failure: failed.error });
   }
@@ -307,6 +320,7 @@ class Watcher implements Behavior<Message> {
     return [...this.#entries.values()].map(({ watch, site, owners }) => ({
       watch,
       site: site.id,
+      folder: folderOfKey(site, watch.key)?.path,
       home: owners[0],
       readAt: this.#versions.readAt(watch.key),
       ...(this.#checked.get(watch.key) ?? UNCHECKED),
@@ -336,7 +350,7 @@ class Watcher implements Behavior<Message> {
     ];
     const sites = new Set(
       this.#deps.sites.all
-        .filter(({ watch, secret }) => watch && hashes.has(new SiteScopes(secret).site))
+        .filter((site) => hasWatches(site) && hashes.has(new SiteScopes(site.secret).site))
         .map(({ id }) => id),
     );
     const now = this.#context.clock.monotonic();
@@ -372,11 +386,13 @@ class Watcher implements Behavior<Message> {
 
   #assign(entry: Entry, site: Site): void {
     const wasHome = this.#isHome(entry);
-    if (site !== entry.site && settingsOf(site) !== settingsOf(entry.site)) {
+    const { key } = entry.watch;
+    if (site !== entry.site && settingsOf(site, key) !== settingsOf(entry.site, key)) {
       Object.assign(entry, { isDropped: false, outages: 0, dueAt: 0 });
     }
     entry.site = site;
-    entry.owners = this.#ownersOf(entry.watch.key, site);
+    entry.scope = scopeOf(site, key);
+    entry.owners = this.#ownersOf(key, site);
     // Forget that a former owner was up to date, because it deletes its versions of the index.
     for (const pop of entry.told) if (!entry.owners.includes(pop)) entry.told.delete(pop);
     if (!wasHome && this.#isHome(entry)) entry.notBefore = this.#context.clock.monotonic() + SETTLE_MS;
@@ -390,6 +406,7 @@ class Watcher implements Behavior<Message> {
     return {
       watch,
       site,
+      scope: scopeOf(site, watch.key),
       owners: this.#ownersOf(watch.key, site),
       told: new Set(),
       dueAt: this.#context.clock.monotonic(),
@@ -423,8 +440,9 @@ class Watcher implements Behavior<Message> {
   /** Forgets the index that was used least recently, if there would be too many. */
   #makeRoom(site: Site, key: ResourceKey): void {
     const { named } = watchingOf(site);
+    const scope = scopeOf(site, key);
     const learned = [...this.#entries.values()]
-      .filter((entry) => entry.site.id === site.id && !named.has(entry.watch.key))
+      .filter((entry) => entry.scope === scope && !named.has(entry.watch.key))
       .map(({ watch }) => watch);
     const atOtherHosts = learned.filter((watch) => pathOf(watch.key) === pathOf(key));
     this.#limit.record(learned.length);
@@ -468,14 +486,14 @@ class Watcher implements Behavior<Message> {
       (a, b) => Number(b.isUrgent) - Number(a.isUrgent) || a.dueAt - b.dueAt,
     );
     for (const entry of entries) {
-      const { id } = entry.site;
+      const { scope } = entry;
       for (const pop of entry.owners) {
         if (pop === peers.self || entry.told.has(pop) || this.#handovers.has(pop)) continue;
         if (isDue(this.#retryAt.get(pop) ?? 0)) this.#startHandover(pop);
       }
-      if (!this.#isHome(entry) || this.#checks.has(id) || (entry.isDropped && !entry.isUrgent)) continue;
-      const budget = this.#budgets.get(id) ?? new TokenBucket(REQUESTS, now);
-      this.#budgets.set(id, budget);
+      if (!this.#isHome(entry) || this.#checks.has(scope) || (entry.isDropped && !entry.isUrgent)) continue;
+      const budget = this.#budgets.get(scope) ?? new TokenBucket(REQUESTS, now);
+      this.#budgets.set(scope, budget);
       const allowedAt = now + budget.delayMs(now, 1);
       if (!isDue(Math.max(entry.dueAt, entry.notBefore, allowedAt))) continue;
       if (this.#siteOf(entry.watch)) this.#check(entry, budget);
@@ -486,7 +504,7 @@ class Watcher implements Behavior<Message> {
 
   #check(entry: Entry, budget: TokenBucket): void {
     const { clock, pipe, schedule } = this.#context;
-    const { watch, site, isUrgent } = entry;
+    const { watch, site, scope, isUrgent } = entry;
     // Reset `dueAt` before the check, so that a purge or an upload during it makes the index due again.
     Object.assign(entry, {
       dueAt: Number.POSITIVE_INFINITY,
@@ -501,10 +519,10 @@ class Watcher implements Behavior<Message> {
       AbortSignal.any([this.#closing.signal, check.signal]),
       isUrgent,
     );
-    this.#checks.set(site.id, checking);
+    this.#checks.set(scope, checking);
     pipe(checking, (outcome) => {
       cancel();
-      this.#checks.delete(site.id);
+      this.#checks.delete(scope);
       budget.spend(clock.monotonic(), Math.max(1, outcome.requests));
       this.#record(entry, outcome);
       this.#wake();
@@ -542,7 +560,7 @@ class Watcher implements Behavior<Message> {
     const isRepeated =
       entry.isDropped &&
       [...this.#entries.values()].some(
-        (other) => other !== entry && other.isDropped && other.site.id === site.id,
+        (other) => other !== entry && other.isDropped && other.scope === entry.scope,
       );
     if (shown && shown.code !== last.failure?.code && !isRepeated)
       log.warn('a watched index cannot be read', { index, code: shown.code, reason: shown.message });
@@ -555,7 +573,7 @@ class Watcher implements Behavior<Message> {
   #schedule(entry: Entry, failure: PresageError | undefined, wasNeverRead: boolean, readingMs: number): void {
     const { clock } = this.#context;
     const now = clock.monotonic();
-    const intervalMs = entry.site.watchInterval ?? WATCH_INTERVAL_MS;
+    const intervalMs = watchIntervalOf(entry.site, entry.watch.key);
     const { retryAfterMs, isInner } = failure?.data ?? {};
     const isMissing = failure?.code === 'CONTENT_UNCACHEABLE' || failure?.code === 'INPUT_MALFORMED';
     entry.outages = failure?.code.startsWith('ORIGIN_') && !isInner ? entry.outages + 1 : 0;
@@ -575,7 +593,7 @@ class Watcher implements Behavior<Message> {
         count: entry.outages,
         backoffMs: delayMs > intervalMs ? delayMs : 0,
         pauseMs,
-        settings: settingsOf(entry.site),
+        settings: settingsOf(entry.site, entry.watch.key),
       });
   }
 

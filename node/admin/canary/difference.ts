@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Charter, Site } from '../../../protocol/cluster/charter/charter.ts';
-import { type Rule, SITE_RULE } from '../../../protocol/cluster/charter/rule.ts';
+import { type Folder, NO_ORIGIN } from '../../../protocol/cluster/charter/folder.ts';
+import { type Preset, type Rule, SITE_RULE } from '../../../protocol/cluster/charter/rule.ts';
 import { candidateOf, markedRules } from '../../../protocol/sites/shadow-rules.ts';
 import { inlineToml } from '../../cluster/toml-issues.ts';
 import { printDuration } from '../../config/units.ts';
@@ -9,7 +10,7 @@ import { printDuration } from '../../config/units.ts';
 export interface Difference {
   /** Such as `site www, rule admin`; empty for the charter itself. */
   readonly where: string;
-  /** Empty if the whole site or rule is new or removed. */
+  /** Empty if the whole site, folder or rule is new or removed. */
   readonly key: string;
   /** Null if it is not set. */
   readonly from: string | null;
@@ -48,7 +49,7 @@ function generalOf({
 }
 
 /** Returns the keys of a site as the operator writes them. */
-function keysOf({ id: _id, rules = [], preset, trial, ...fields }: Site): Table {
+function keysOf({ id: _id, rules = [], preset, trial, folders: _folders, ...fields }: Site): Table {
   const { name: _name, ...settings } = rules.find(({ name }) => name === SITE_RULE) ?? {};
   // These values mean the same as an absent key.
   const defaults = {
@@ -63,6 +64,7 @@ function keysOf({ id: _id, rules = [], preset, trial, ...fields }: Site): Table 
     ...defaults,
     certificateNames: [],
     ...fields,
+    ...(fields.origin === NO_ORIGIN && { origin: undefined }),
     ...settings,
     preset: (preset ?? trial?.preset)?.name,
     trial: trial?.preset && true,
@@ -77,15 +79,43 @@ function compareSites(where: string, old: Site | undefined, next: Site | undefin
       const { hosts, origin, preset } = site ? keysOf(site) : ({} as Table);
       return site ? shown('', { hosts, origin, ...(preset !== undefined && { preset }) }) : null;
     };
-    return [{ where, key: '', from: summary(old), to: summary(next) }, ...compareRules(where, [], own(next))];
+    return [
+      { where, key: '', from: summary(old), to: summary(next) },
+      ...compareFolders(where, [], next?.folders),
+      ...compareRules(where, [], own(next)),
+    ];
   }
-  // A preset is copied into a charter, so a newer release can change it.
-  const isSamePreset = old.preset?.name === next.preset?.name;
   return [
     ...compare(where, keysOf(old), keysOf(next)),
     ...compareRules(where, own(old), own(next)),
-    ...(isSamePreset ? compareRules(where, old.preset?.rules ?? [], next.preset?.rules ?? []) : []),
+    ...comparePresets(where, old.preset, next.preset),
+    ...compareFolders(where, old.folders, next.folders),
   ];
+}
+
+/** A preset is copied into a charter, so a newer release can change it. */
+const comparePresets = (where: string, old: Preset | undefined, next: Preset | undefined): Difference[] =>
+  old && old.name === next?.name ? compareRules(where, old.rules, next.rules) : [];
+
+function compareFolders(
+  site: string,
+  old: readonly Folder[] = [],
+  next: readonly Folder[] = [],
+): Difference[] {
+  const keysIn = ({ settings, preset, watch, watchInterval }: Folder) => ({
+    ...settings,
+    preset: preset?.name,
+    watch,
+    watchInterval,
+  });
+  const summary = (folder: Folder | undefined) =>
+    folder ? shown('', { ...folder.settings, preset: folder.preset?.name }) : null;
+  return [...new Set([...next, ...old].map(({ path }) => path))].flatMap((path) => {
+    const where = `${site}, folder ${path}`;
+    const [from, to] = [old, next].map((folders) => folders.find((folder) => folder.path === path));
+    if (!from || !to) return { where, key: '', from: summary(from), to: summary(to) };
+    return [...compare(where, keysIn(from), keysIn(to)), ...comparePresets(where, from.preset, to.preset)];
+  });
 }
 
 function compareRules(site: string, old: readonly Rule[], next: readonly Rule[]): Difference[] {

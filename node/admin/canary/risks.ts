@@ -73,6 +73,11 @@ export function assess(
     ...kept
       .filter((site) => site.private && !next.ofId(site.id)?.private)
       .map(({ id }) => `${id} is no longer private`),
+    ...kept.flatMap(({ id, folders = [] }) =>
+      folders
+        .filter(({ path }) => !next.ofId(id)?.folders?.some((folder) => folder.path === path))
+        .map(({ path }) => `the folder ${path} of ${id} is removed`),
+    ),
   ];
   const idle = kept.filter(({ id }) => !effect.sites.some(({ site }) => site === id));
   const guessed = effectOf(

@@ -35,6 +35,9 @@ export interface OriginProbe {
 
 interface Target extends Pick<Route, 'originTls'> {
   readonly origin: string;
+  /** The origin with its folder, as findings name it. */
+  readonly label: string;
+  readonly isFileHost: boolean;
   readonly host: string;
   readonly proxy: OutgoingProxy | undefined;
   /** How the operator gives the origin its own name as `Host`. */
@@ -44,26 +47,31 @@ interface Target extends Pick<Route, 'originTls'> {
 /** Requests the root of each origin and file host, with the `Host` that clients of one of its sites cause, and without credentials. */
 export function probeOrigins(sites: readonly Site[], config: Config): Promise<OriginProbe[]> {
   const targets = sites.flatMap((site) => targetsOf(site, config));
-  return mapConcurrently([...new Map(targets.map((one) => [one.origin, one])).values()], probeWithHost);
+  return mapConcurrently([...new Map(targets.map((one) => [one.label, one])).values()], probeWithHost);
 }
 
-const targetsOf = (site: Site, config: Config): Target[] =>
-  [...fileRoutesOf(site), ...routesOf(site)].flatMap((route) =>
+function targetsOf(site: Site, config: Config): Target[] {
+  const ofFiles = fileRoutesOf(site);
+  return [...ofFiles, ...routesOf(site)].flatMap((route) =>
     route.origin.map((origin) => {
       const named = route.originHost ?? site.hosts.find((name) => !name.includes('*')) ?? ownHost(config);
       const isOfFlag = config.origin !== undefined && site.id === DEFAULT_SITE;
+      const folder = `the folder ${route.folder} of ${site.id}`;
       const setting = isOfFlag
         ? `--origin-host ${new URL(origin).host}`
-        : `originHost = "${OWN_HOST}" to the site ${site.id}`;
+        : `originHost = "${OWN_HOST}" to ${route.folder ? folder : `the site ${site.id}`}`;
       return {
         ...route,
         proxy: openProxy(proxyOptionsOf(config)),
         origin,
+        label: route.folder ? `${origin} for ${folder}` : origin,
+        isFileHost: ofFiles.includes(route),
         host: named === OWN_HOST ? new URL(origin).host : named,
         setting,
       };
     }),
   );
+}
 
 /** Returns the `Host` of a client that uses the address of this PoP, as is usual while a site has no host names. */
 function ownHost(config: Config): string {
@@ -75,13 +83,13 @@ function ownHost(config: Config): string {
 
 /** Finds an origin with virtual hosts that does not know the name of the site, but only its own. */
 async function probeWithHost(target: Target): Promise<OriginProbe> {
-  const { origin, host, setting } = target;
+  const { origin, label, host, setting } = target;
   const own = new URL(origin).host;
   const found = await probe(target);
   if (host === own || (found.status ?? 0) < 400) return found;
   const { status } = await probe({ ...target, host: own });
   if (status === undefined || status >= 400) return found;
-  const message = `${origin} responds with ${found.status} to the \`Host: ${host}\` of clients, but with ${status} to its own name`;
+  const message = `${label} responds with ${found.status} to the \`Host: ${host}\` of clients, but with ${status} to its own name`;
   return { ...found, finding: warning(message, `Add ${setting}, or make the origin accept that name.`) };
 }
 
@@ -104,7 +112,7 @@ export const checkSecrets = (sites: readonly Site[], config: Config): Finding[] 
     .problemsOf(sites.flatMap(routesOf), config.proxy.secret)
     .map(findingOf);
 
-async function probe({ origin, host, originTls, proxy }: Target): Promise<OriginProbe> {
+async function probe({ origin, label, isFileHost, host, originTls, proxy }: Target): Promise<OriginProbe> {
   const url = new URL(origin);
   const name = originTls?.name ?? url.hostname;
   const via = proxy?.covers(url) ? proxy.url.origin : undefined;
@@ -118,7 +126,7 @@ async function probe({ origin, host, originTls, proxy }: Target): Promise<Origin
         agent: false,
         // As in the daemon, the certificate must be valid for the URL, not for the Host header.
         servername: isIP(name.replace(/[[\]]/g, '')) ? '' : name,
-        ca: originTls?.ca ?? trustSystem(),
+        ca: [originTls?.ca ?? [], originTls?.ca && !isFileHost ? [] : trustSystem()].flat(),
         signal: AbortSignal.timeout(PROBE_MS),
       },
       proxy,
@@ -126,7 +134,7 @@ async function probe({ origin, host, originTls, proxy }: Target): Promise<Origin
     const [response] = (await once(request.end(), 'response')) as [IncomingMessage];
     request.on('error', () => undefined).destroy();
     const { statusCode = 0, headers } = response;
-    const message = `${origin} responds with ${statusCode} in ${Date.now() - sentAt} ms${via ? ', through the proxy' : ''}`;
+    const message = `${label} responds with ${statusCode} in ${Date.now() - sentAt} ms${via ? ', through the proxy' : ''}`;
     const finding =
       statusCode < 500
         ? ok(message)
@@ -138,8 +146,8 @@ async function probe({ origin, host, originTls, proxy }: Target): Promise<Origin
     const skewMs = Math.max(0, sentAt - 1000 - date) + Math.min(0, Date.now() - date);
     return { finding, status: statusCode, skewMs };
   } catch (error) {
-    if (error instanceof PresageError) return { finding: proxyFailure(origin, error) };
+    if (error instanceof PresageError) return { finding: proxyFailure(label, error) };
     const remedy = `Check the URL, firewall and TLS certificate of the origin with ${command}.`;
-    return { finding: failure(`${origin}: ${reasonOf(error)}`, remedy) };
+    return { finding: failure(`${label}: ${reasonOf(error)}`, remedy) };
   }
 }

@@ -47,7 +47,7 @@ export interface Exchange extends Admitted {
 /** Whether a request may get early hints. Browsers act on them only for a navigation over HTTP/2. */
 export const takesHints = ({ request, resolved, bypass }: Admitted): boolean =>
   request.head.httpVersionMajor === 2 &&
-  prefetchesFromOrigin(resolved.site) &&
+  prefetchesFromOrigin(resolved.site, resolved.effectiveRules.settings.folder) &&
   request.lines('sec-fetch-dest')[0] === 'document' &&
   request.method === 'GET' &&
   !request.isFromFront &&

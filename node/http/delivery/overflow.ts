@@ -1,5 +1,6 @@
 import { PART_BYTES_MIN } from '../../../protocol/routing/uplink.ts';
 import { hasFileTrait } from '../../../protocol/sites/file-types.ts';
+import { presetOf } from '../../../protocol/sites/folders.ts';
 import { hostName } from '../../../protocol/sites/key.ts';
 import type { Admitted } from '../admission/exchange.ts';
 import { type EdgeRequest, isPrivate, type Resolved } from '../admission/request.ts';
@@ -76,9 +77,11 @@ const isBrowser = ({ head }: Pick<EdgeRequest, 'head'>): boolean =>
   headerOf(head, 'user-agent')?.startsWith('Mozilla/') === true;
 
 /** TypeScript and recordings also end with `.ts`, and an `.mp4` may be a whole film. */
-function isCertainSegment({ path, site }: Resolved, fields: Fields, size = 0): boolean {
+function isCertainSegment({ path, site, effectiveRules }: Resolved, fields: Fields, size = 0): boolean {
   if (/^attachment\b/i.test(firstOf(fields, 'content-disposition') ?? '')) return false;
-  const isVideo = site.preset?.name === 'hls' || /^video\//i.test(firstOf(fields, 'content-type') ?? '');
+  const isVideo =
+    presetOf(site, effectiveRules.settings) === 'hls' ||
+    /^video\//i.test(firstOf(fields, 'content-type') ?? '');
   return size <= SEGMENT_BYTES_MAX && (hasFileTrait(path, 'fragment') || (isVideo && NUMBERED_TS.test(path)));
 }
 

@@ -69,16 +69,21 @@ export function pageEditor(relink: Relink): LinkEditor {
 /** A string, a sign of the structure, or anything between them. */
 const OF_JSON = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\]:,]|[^"{}[\]:,]+/sy;
 
-/** Edits the strings at a `path` of keys in JSON, such as `files.url`. Lists do not count in it. */
+/** Edits the strings at a `path` of keys in JSON, such as `files.url`, `versions.*.dist` or `dl|api`. Lists do not count in it. */
 export function jsonEditor(path: string, relink: Relink): LinkEditor {
-  const wanted = path.split('.').map((key) => `"${key}"`);
+  const wanted = path
+    .split('.')
+    .map((names) => (names === '*' ? undefined : names.split('|').map((key) => `"${key}"`)));
   /** The current key of each open object, as far as `path` reaches. */
   const keys: (string | undefined)[] = [];
   let [depth, last, isValue] = [0, '', false];
   return byTokens(OF_JSON, (token) => {
     if (token[0] === '"') {
       last = token;
-      const isWanted = isValue && depth === wanted.length && wanted.every((key, at) => key === keys[at]);
+      const isWanted =
+        isValue &&
+        depth === wanted.length &&
+        wanted.every((names, at) => names?.includes(keys[at] ?? '') ?? true);
       // Unescape `\/`, because some encoders escape each slash.
       const link = isWanted
         ? relink(token.slice(1, -1).replace(/\\(.)/gs, (all, char) => (char === '/' ? char : all)))

@@ -11,10 +11,10 @@ export interface Server {
   readonly url: string;
   readonly tls?: OriginTls | undefined;
   /**
-   * Set for a server that an origin has named, in a redirect or a challenge. It may have a private address only if the
-   * operator has `listed` its name.
+   * Set for a server that an origin has named, in a redirect, a challenge or a link. It may have a private address
+   * only if the operator has `listed` its name.
    */
-  readonly named?: 'listed' | 'unlisted';
+  readonly named?: 'listed' | 'unlisted' | undefined;
 }
 
 /** A request with the settings of its URL. */
@@ -22,6 +22,8 @@ export interface Routed extends OriginRequest {
   readonly settings: Settings;
   /** URLs in order of preference. */
   readonly origins: readonly string[];
+  /** `Server.named` for these origins, if they are file hosts. */
+  readonly named?: Server['named'];
 }
 
 /** A request as one server gets it. `host` is the value of Host, and `path` begins with `basePath`. */
@@ -46,7 +48,11 @@ export function routed(request: OriginRequest): Routed {
 /**
  * Names all properties, so that requests from all callers have one shape. A spread would take as long as the parser.
  */
-function copyOf(request: OriginRequest, settings: Settings, origins: readonly string[]) {
+function copyOf(
+  request: OriginRequest & Pick<Routed, 'named'>,
+  settings: Settings,
+  origins: readonly string[],
+) {
   return {
     site: request.site,
     method: request.method,
@@ -69,6 +75,7 @@ function copyOf(request: OriginRequest, settings: Settings, origins: readonly st
     interim: request.interim,
     settings,
     origins,
+    named: request.named,
     server: NO_SERVER,
     basePath: '',
     clientHost: request.host,
@@ -88,7 +95,7 @@ export function attemptAt(origin: string, request: Routed): Attempt {
   const { originHost = (settings.origin ? undefined : site.originHost) ?? request.host, originTls } =
     settings;
   const attempt = copyOf(request, settings, request.origins);
-  attempt.server = { url, tls: originTls };
+  attempt.server = { url, tls: originTls, named: request.named };
   attempt.basePath = basePath;
   attempt.path = basePath + request.path;
   attempt.host = originHost === OWN_HOST ? host : originHost;

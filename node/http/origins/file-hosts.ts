@@ -1,5 +1,5 @@
 import { OWN_HOST } from '../../../protocol/cluster/charter/origin-settings.ts';
-import { fileHostsOf, hostedFileAt, ownPathOf } from '../../../protocol/sites/file-hosts.ts';
+import { hostedFileAt, hostedPathOf } from '../../../protocol/sites/file-hosts.ts';
 import type { Routed, Send } from './attempt.ts';
 import { readOnly } from './credentials.ts';
 import { withOwnLinks } from './indexes.ts';
@@ -7,7 +7,7 @@ import type { OriginResponse } from './origin.ts';
 import { anonymous, OF_HOST, targetOf } from './redirects.ts';
 
 // The index of a package repository may keep its files at another host, where clients would fetch them past the cache.
-// `fileHosts` makes such a host a folder of the site. This happens on the way to the origin, so the store, peers, audits
+// `fileHosts` gives such a host a path on the site. This happens on the way to the origin, so the store, peers, audits
 // and watches see an origin that serves its own files.
 //
 // pypi.org links to https://files.pythonhosted.org/packages/a.whl. `indexes.ts` turns that into
@@ -19,22 +19,22 @@ import { anonymous, OF_HOST, targetOf } from './redirects.ts';
 export const withFileHosts =
   (send: Send<Routed>): Send<Routed> =>
   (request) => {
-    const servers = fileHostsOf(request.settings);
-    if (!servers) return send(request);
-    const file = hostedFileAt(request.settings, request.path);
-    return file ? fetchFile(send, request, servers, file) : withOwnLinks(send, request, servers);
+    const { settings, path } = request;
+    if (!settings.fileHosts && !settings.folder) return send(request);
+    const file = hostedFileAt(settings, path);
+    return file ? fetchFile(send, request, file) : withOwnLinks(send, request);
   };
 
 async function fetchFile(
   send: Send<Routed>,
   request: Routed,
-  servers: readonly string[],
   { server, target }: { readonly server: string; readonly target: string },
 ): Promise<OriginResponse> {
   const { follow, originTimeout, originTls: { ca } = {} } = request.settings;
   const response = await send({
     ...readOnly(request),
     origins: [server],
+    named: 'listed',
     host: new URL(server).host,
     path: target,
     headers: anonymous(request),
@@ -48,7 +48,7 @@ async function fetchFile(
   });
   // Resolve a redirect here, because the client would resolve it against this site.
   const next = targetOf(response, server + target)?.href;
-  const location = next && (ownPathOf(servers, next) ?? next);
+  const location = next && (hostedPathOf(request.settings, next) ?? next);
   const headers = response.headers
     .filter(([name]) => !OF_HOST.has(name))
     .map(([name, value]) => [name, (name === 'location' && location) || value] as const);

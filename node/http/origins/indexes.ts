@@ -1,20 +1,20 @@
 import { hash } from 'node:crypto';
 import { coded } from '../../../protocol/core/errors.ts';
 import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
-import { ownPathOf } from '../../../protocol/sites/file-hosts.ts';
+import { fileHostsOf, hostedPathOf, linkedIndexAt } from '../../../protocol/sites/file-hosts.ts';
 import { peek } from '../../platform/peek.ts';
-import { jsonEditor, type LinkEditor, pageEditor } from '../formats/index-links.ts';
+import { jsonEditor, type LinkEditor, pageEditor, type Relink } from '../formats/index-links.ts';
 import { bounded } from '../formats/indexes.ts';
-import { isProjectPage } from '../formats/repositories.ts';
 import { decompressed } from '../formats/text.ts';
 import { bodiless } from '../messages/messages.ts';
 import { ArrivingBody, WholeBody } from '../messages/origin-body.ts';
 import { codingOf, type Fields, firstOf, linesOf, membersOf, withoutFields } from '../semantics/fields.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { isRepeatable, type Routed, type Send } from './attempt.ts';
+import { folderLinks } from './folder-links.ts';
 import type { OriginResponse } from './origin.ts';
 
-// An index with changed links is another representation than the origin's; see `file-hosts.ts`.
+// An index with changed links is another representation than the origin's; see `file-hosts.ts` and `folder-links.ts`.
 //
 // - It is always requested whole and in the same coding, and returned without one, so that all PoPs get the same bytes.
 // - Its weak ETag wraps the origin's validator together with a digest of the settings. Revalidation thus still costs only a
@@ -34,39 +34,36 @@ const VALIDATORS = [
 /** Returns the editor for a body of this media type, if it has links. */
 type Editing = (type: string) => LinkEditor | undefined;
 
-/** Sends a request. If it is for an index, the links to `servers` in its response lead to this site. */
-export function withOwnLinks(
-  send: Send<Routed>,
-  request: Routed,
-  servers: readonly string[],
-): Promise<OriginResponse> {
-  const editing = isRepeatable(request) && !request.upgrade && editingOf(request, servers);
-  return editing ? fetchIndex(send, request, servers, editing) : send(request);
+/** Sends a request. If it is for an index, its links to file hosts lead to this site, and all stay in their folder. */
+export function withOwnLinks(send: Send<Routed>, request: Routed): Promise<OriginResponse> {
+  const editing = isRepeatable(request) && !request.upgrade && editingOf(request);
+  return editing ? fetchIndex(send, request, editing) : send(request);
 }
 
-function editingOf(
-  { path: target, origins, settings: { publicUrl } }: Routed,
-  servers: readonly string[],
-): Editing | undefined {
-  const path = withoutQuery(target);
-  const relink = (link: string) => ownPathOf(servers, link);
-  if (origins.some((origin) => isProjectPage(origin.replace(/\/$/, '') + path)))
-    return (type) => {
-      if (/^[^;]*json/i.test(type)) return jsonEditor('files.url', relink);
-      return /^[^;]*html/i.test(type) ? pageEditor(relink) : undefined;
-    };
-  // Edit `config.json` only if the public URL is known, because cargo accepts no relative one.
-  if (!publicUrl || !path.endsWith('/config.json')) return undefined;
-  return () => jsonEditor('dl', (link) => relink(link)?.replace(/^/, publicUrl));
+function editingOf(request: Routed): Editing | undefined {
+  const { settings, path } = request;
+  const index = linkedIndexAt(settings, withoutQuery(path));
+  if (!index) return undefined;
+  const { inFolder, whole } = folderLinks(request);
+  const relink: Relink = (link) => hostedPathOf(settings, link) ?? inFolder(link);
+  switch (index) {
+    case 'project':
+      return (type) => {
+        if (/^[^;]*json/i.test(type)) return jsonEditor('files.url', relink);
+        return /^[^;]*html/i.test(type) ? pageEditor(relink) : undefined;
+      };
+    case 'config':
+      return () => jsonEditor(settings.folder ? 'dl|api' : 'dl', whole(relink));
+    case 'package':
+      return () => jsonEditor('versions.*.dist.tarball', whole(inFolder));
+  }
 }
 
-async function fetchIndex(
-  send: Send<Routed>,
-  request: Routed,
-  servers: readonly string[],
-  editing: Editing,
-): Promise<OriginResponse> {
-  const mark = hash('sha256', JSON.stringify([servers.toSorted(), request.settings.publicUrl])).slice(0, 8);
+async function fetchIndex(send: Send<Routed>, request: Routed, editing: Editing): Promise<OriginResponse> {
+  const { settings } = request;
+  const servers = fileHostsOf(settings)?.toSorted();
+  const shaping = [servers, settings.publicUrl, ...(settings.folder ? [request.origins] : [])];
+  const mark = hash('sha256', JSON.stringify(shaping)).slice(0, 8);
   const known = membersOf(linesOf(request.headers, 'if-none-match')).find(
     (tag) => conditionOf(tag, mark).length > 0,
   );

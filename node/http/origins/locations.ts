@@ -1,10 +1,13 @@
+import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { checkReadings } from '../../../protocol/sites/ambiguous-paths.ts';
 import {
   type EffectiveRules,
   effectiveRulesOf,
+  originTargetOf,
   withoutQuery,
 } from '../../../protocol/sites/effective-rules.ts';
+import { withFolder } from '../../../protocol/sites/folders.ts';
 import { escapeBytes, hostName, requestedTarget, VERBATIM } from '../../../protocol/sites/key.ts';
 import { pathBeforeRewrite } from '../../../protocol/sites/rewrites.ts';
 import { firstOf } from '../semantics/fields.ts';
@@ -14,7 +17,7 @@ import { type Attempt, isRepeatable, type Send, withField } from './attempt.ts';
 type Translation = (value: string, attempt: Attempt) => string;
 
 /** A reference that begins with a host or with the root. The last group keeps the spelling of its path and query. */
-const FROM_ROOT = /^((?:https?:)?\/\/[^/?#\\]*|(?=\/))(.*)$/is;
+export const FROM_ROOT = /^((?:https?:)?\/\/[^/?#\\]*|(?=\/))(.*)$/is;
 
 const LINKED = /((?:^|,)\s*<)([^<>]*)/g;
 
@@ -28,7 +31,7 @@ const OF_LOCATIONS = new Map<string, Translation>([
 const OF_PATHS = new Map<string, Translation>([
   ...OF_LOCATIONS,
   ['link', within(LINKED, withClientPath)],
-  ['set-cookie', within(/(;\s*path=)(\/[^;\s]+)/gi, cookiePath)],
+  ['set-cookie', within(/(;\s*path=)(\/[^;\s]*)/gi, cookiePath)],
 ]);
 /** A registry links to the next page of a list, and ECR does so with its own host. */
 const OF_REGISTRIES = new Map<string, Translation>([...OF_PATHS, ['link', within(LINKED, clientReference)]]);
@@ -46,9 +49,13 @@ export const withClientLocations =
       return { ...response, headers };
     });
 
-function translationsFor({ basePath, settings }: Attempt): ReadonlyMap<string, Translation> {
-  if (settings.originAuth?.kind === 'registry') return OF_REGISTRIES;
-  return basePath || settings.rewrite ? OF_PATHS : OF_LOCATIONS;
+/** Whether the origin has other paths than the client. */
+const movesPaths = ({ basePath, settings }: Attempt): boolean =>
+  basePath !== '' || settings.rewrite !== undefined || settings.folder !== undefined;
+
+function translationsFor(attempt: Attempt): ReadonlyMap<string, Translation> {
+  if (attempt.settings.originAuth?.kind === 'registry') return OF_REGISTRIES;
+  return movesPaths(attempt) ? OF_PATHS : OF_LOCATIONS;
 }
 
 /** Applies a translation to the second group of a pattern. */
@@ -61,6 +68,11 @@ function within(pattern: RegExp, translate: Translation): Translation {
 function clientReference(reference: string, attempt: Attempt): string {
   const { server, clientHost } = attempt;
   const [, authority, rest = ''] = FROM_ROOT.exec(reference) ?? [];
+  const above = authority === undefined && attempt.settings.folder && targetAbove(reference, attempt);
+  if (above) return clientReference(above, attempt);
+  // A path outside the base path would lead the client into another folder, so name the origin.
+  if (authority === '' && attempt.settings.folder && clientTarget(rest, clientHost, attempt) === undefined)
+    return server.url + rest;
   const url = authority ? URL.parse(authority, server.url) : null;
   if (!url || !isInternal(url, attempt)) return withClientPath(reference, attempt);
   const path = clientTarget(rest, clientHost, attempt);
@@ -73,25 +85,34 @@ function clientReference(reference: string, attempt: Attempt): string {
   return `${scheme}://${clientHost}${path}`;
 }
 
+/** Returns the target at the origin of a relative reference that climbs above the base path, as a client would above the folder. */
+export function targetAbove(reference: string, { path, basePath }: Attempt): string | undefined {
+  const [start = ''] = reference.split(/[?#]/, 1);
+  const steps = (/^(?:\.\.?\/)+/.exec(`${start}/`)?.[0] ?? '').split('../').length - 1;
+  if (steps <= withoutQuery(path).slice(basePath.length).split('/').length - 2) return undefined;
+  const url = URL.parse(escapeBytes(start), `http://origin${path}`);
+  return url ? url.pathname + reference.slice(start.length) : undefined;
+}
+
 /** Translates the path of a reference that has no host, or one of the site. */
 function withClientPath(reference: string, attempt: Attempt): string {
   const { site, server, clientHost, basePath, settings } = attempt;
   const [, authority, rest = ''] = FROM_ROOT.exec(reference) ?? [];
-  if (authority === undefined || (!basePath && !settings.rewrite)) return reference;
+  if (authority === undefined || !movesPaths(attempt)) return reference;
   if (authority === '') {
     const path = clientTarget(rest, clientHost, attempt);
     // Never return a path that starts with two slashes, which browsers would read as a host.
     return path === undefined || /^\/[/\\]/.test(path) ? reference : path;
   }
   const url = URL.parse(authority, server.url);
-  if (!url || !isOfSite(url, attempt)) return reference;
+  if (!url || !isOfSite(url, attempt) || isPublicPath(rest, basePath, settings)) return reference;
   const path = clientTarget(rest, url.host, attempt);
   return path !== undefined && hasSameOrigin(effectiveRulesOf(site, url.host, path), attempt)
     ? authority + path
     : reference;
 }
 
-/** Undoes the base path and `rewrite`. Returns `undefined` for a target outside the base path. */
+/** Undoes the base path, `rewrite` and the folder. Returns `undefined` for a target outside the base path. */
 function clientTarget(
   target: string,
   host: string,
@@ -100,12 +121,14 @@ function clientTarget(
   if (!target.startsWith(basePath) || /^[^/?#]/.test(target.slice(basePath.length))) return undefined;
   const inner = target.slice(basePath.length).replace(/^(?!\/)/, '/');
   const path = withoutQuery(inner);
-  const original = settings.rewrite && pathBeforeRewrite(site, host, settings.rewrite, path);
-  return original ? original + inner.slice(path.length) : inner;
+  const original = pathBeforeRewrite(site, host, settings, path);
+  return original ? original + inner.slice(path.length) : withFolder(settings.folder, inner);
 }
 
 /** The path of a cookie is a folder, with or without its final slash. */
 function cookiePath(path: string, attempt: Attempt): string {
+  // A cookie for the whole origin is one for the whole site, but not for other folders.
+  if (path === '/') return attempt.settings.folder?.path ?? path;
   if (path.endsWith('/')) return withClientPath(path, attempt);
   return withClientPath(`${path}/`, attempt).replace(/(?<=.)\/$/, '');
 }
@@ -115,7 +138,7 @@ function cookiePath(path: string, attempt: Attempt): string {
  * the base path, or belongs to another origin (RFC 4918 §9.8.5).
  */
 function withOriginDestination(attempt: Attempt): Attempt {
-  const { site, server, host, clientHost, basePath, settings } = attempt;
+  const { site, server, host, clientHost, basePath } = attempt;
   const destination = firstOf(attempt.headers, 'destination');
   if (destination === undefined || (attempt.method !== 'COPY' && attempt.method !== 'MOVE')) return attempt;
   const [, authority = '', rest = destination] = FROM_ROOT.exec(destination) ?? [];
@@ -124,7 +147,8 @@ function withOriginDestination(attempt: Attempt): Attempt {
     url && host !== clientHost && isOfSite(url, attempt)
       ? `${new URL(server.url).protocol}//${host}`
       : authority;
-  if (!basePath && !settings.rewrite && !effectiveRulesOf(site, clientHost, rest).settings.rewrite)
+  const { rewrite, folder } = effectiveRulesOf(site, clientHost, rest).settings;
+  if (!movesPaths(attempt) && !rewrite && !folder)
     return start === authority ? attempt : withField(attempt, 'destination', start + rest);
   // Translate the path whatever its host, because some servers ignore the host.
   const { path, verbatim, isAmbiguous } = requestedTarget(clientHost, escapeBytes(rest), VERBATIM);
@@ -135,23 +159,25 @@ function withOriginDestination(attempt: Attempt): Attempt {
     throw new PresageError('HTTP_MALFORMED', 'Destination belongs to another origin', { status: 502 });
   if (effectiveRules.settings.rewrite && effectiveRules.rewritten === undefined)
     throw new PresageError('HTTP_MALFORMED', 'the rewritten Destination has a dot segment');
-  const target =
-    effectiveRules.rewritten === undefined
-      ? verbatim
-      : effectiveRules.rewritten + verbatim.replace(/^[^?]*/, '');
-  return withField(attempt, 'destination', start + basePath + target);
+  return withField(attempt, 'destination', start + basePath + originTargetOf(effectiveRules, verbatim));
 }
 
-const hasSameOrigin = ({ settings }: EffectiveRules, { site, origins }: Attempt): boolean =>
-  origins.includes(settings.origin?.[0] ?? site.origin);
+const hasSameOrigin = ({ settings }: EffectiveRules, attempt: Attempt): boolean =>
+  attempt.origins.includes(settings.origin?.[0] ?? attempt.site.origin) &&
+  settings.folder?.path === attempt.settings.folder?.path;
+
+/** Whether a URL of the site already has the folder, because the origin has been told its public URL. */
+export const isPublicPath = (path: string, basePath: string, { folder }: Settings): boolean =>
+  folder !== undefined && basePath === '' && `${path}/`.startsWith(folder.path);
 
 /** Whether a URL has the client's host, or another one that the site names in full. */
-function isOfSite({ hostname, port }: URL, { site, clientHost }: Attempt): boolean {
+export function isOfSite({ hostname, port }: URL, { site, clientHost }: Attempt): boolean {
   const isSamePort = port === '' || clientHost.endsWith(`:${port}`);
   return isSamePort && (hostname === hostName(clientHost) || site.hosts.includes(hostname));
 }
 
-function isInternal({ host, hostname, port }: URL, attempt: Attempt): boolean {
+/** Whether a URL names the origin in a way that only PoPs can use. */
+export function isInternal({ host, hostname, port }: URL, attempt: Attempt): boolean {
   const { clientHost, server } = attempt;
   if (host === clientHost || host === hostName(clientHost)) return false;
   const origins = attempt.origins.map((origin) => new URL(origin));

@@ -2,6 +2,7 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import { effectiveRulesOf, withoutQuery } from '../../../protocol/sites/effective-rules.ts';
+import { withFolder } from '../../../protocol/sites/folders.ts';
 import { pathBeforeRewrite } from '../../../protocol/sites/rewrites.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
@@ -69,7 +70,7 @@ export class Buckets {
     const path = attempt.path.slice(basePath.length);
     // Redirect no path that starts with two slashes, which browsers would read as a host.
     if (settings.rewrite || /^\/[/\\]|\.[a-z]\w*$/i.test(path)) return false;
-    const { rewritten } = effectiveRulesOf(site, clientHost, `${path}/`);
+    const { rewritten } = effectiveRulesOf(site, clientHost, withFolder(settings.folder, `${path}/`));
     if (!rewritten || rewritten.endsWith('/')) return false;
     const headers = attempt.headers.filter(([name]) => !NARROWING.has(name));
     const index = await this.#signed(
@@ -139,7 +140,7 @@ const withBlanks = (path: string): string => path.replaceAll('+', '%20');
 /** Whether the request has passed the rules that guard its path with blanks. A plus sign must be no way around them. */
 function hasRulesOfBlanks({ site, clientHost, basePath, path, settings }: Attempt): boolean {
   const inner = path.slice(basePath.length);
-  const own = (settings.rewrite && pathBeforeRewrite(site, clientHost, settings.rewrite, inner)) || inner;
+  const own = pathBeforeRewrite(site, clientHost, settings, inner) ?? withFolder(settings.folder, inner);
   const passed = effectiveRulesOf(site, clientHost, own).responders;
   const other = effectiveRulesOf(site, clientHost, withBlanks(own));
   return (

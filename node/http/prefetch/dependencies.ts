@@ -173,7 +173,11 @@ export class Dependencies {
     if (held && deps.index.validity(held.stored.replica) === 'valid' && held.stored.fresh(deps.demand.now()))
       return this.fetched(resolved, held.stored.replica);
     // Renew it here, because the replicator skips a stored resource even if it has expired or is in the other format.
-    if (!prefetchesFromOrigin(site) || this.#fills.cacheability.isFutile(resolved)) return;
+    if (
+      !prefetchesFromOrigin(site, resolved.effectiveRules.settings.folder) ||
+      this.#fills.cacheability.isFutile(resolved)
+    )
+      return;
     if (!this.#budgets.take({ site: site.id, kind: 'dependencies' }, deps.clock.monotonic())) return;
     const renewed = await this.#fills.complete(fillFor('renewal', outgoing, { stored: held?.stored }));
     if (renewed) this.fetched(resolved, renewed);

@@ -1,6 +1,7 @@
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
 import { extensionPattern } from '../../../protocol/sites/file-types.ts';
+import { presetOf } from '../../../protocol/sites/folders.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import type { CachePolicy } from '../semantics/cache-policy.ts';
@@ -39,9 +40,9 @@ export function endOf(
 }
 
 /** An encoder for low latency sends a segment while it writes it. Under the preset `hls`, a number tells a `.ts` from a channel. */
-export const isSegment = ({ path, site }: Resolved): boolean =>
+export const isSegment = ({ path, site, effectiveRules }: Resolved): boolean =>
   FRAGMENT.test(withoutQuery(path)) ||
-  (site.preset?.name === 'hls' && /\d/.test(withoutQuery(path).replace(/\.\w+$/, '')));
+  (presetOf(site, effectiveRules.settings) === 'hls' && /\d/.test(withoutQuery(path).replace(/\.\w+$/, '')));
 
 /** Yields a body, and calls `found` once if it is a stream. The time that its reader takes does not count. */
 export async function* detectingEndless(

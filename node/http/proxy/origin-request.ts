@@ -1,4 +1,5 @@
 import { withVariables } from '../../../protocol/cluster/charter/variables.ts';
+import { originTargetOf } from '../../../protocol/sites/effective-rules.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -34,13 +35,13 @@ export function forwarded(
   return fields;
 }
 
-/** Returns where a request for a resource goes, with `rewrite` and `requestHeaders` applied. */
+/** Returns where a request for a resource goes, without its folder, and with `rewrite` and `requestHeaders` applied. */
 export function underRules(
   { site, host, name, effectiveRules }: Resolved,
   path: string,
   headers: Fields,
 ): Pick<OriginRequest, 'site' | 'host' | 'settings' | 'path' | 'headers'> {
-  const { settings, rewritten } = effectiveRules;
+  const { settings } = effectiveRules;
   const changes =
     settings.requestHeaders &&
     withVariables(settings.requestHeaders, 'requestHeaders', (variable) =>
@@ -50,7 +51,7 @@ export function underRules(
     site,
     host,
     settings,
-    path: rewritten === undefined ? path : rewritten + path.replace(/^[^?]*/, ''),
+    path: originTargetOf(effectiveRules, path),
     headers: changes ? withLoopKept(headers, changes) : headers,
   };
 }

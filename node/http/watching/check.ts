@@ -10,7 +10,7 @@ import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { Publication, PublishedFile } from '../../../protocol/demand/publication.ts';
 import { type IndexVersion, VALIDATOR_MAX, type Watch } from '../../../protocol/demand/watch.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
-import { isNamedInWatch, WATCH_INTERVAL_MS } from '../../../protocol/sites/watching.ts';
+import { isNamedInWatch, watchIntervalOf } from '../../../protocol/sites/watching.ts';
 import { readIndex } from '../formats/indexes.ts';
 import { isLacking, type Listed, type Probe } from '../formats/listing.ts';
 import type { OriginResponse } from '../origins/origin.ts';
@@ -279,7 +279,7 @@ export class Check {
     const name = `${this.#watch.key} ${reading.inner}`;
     const known = this.#isUrgent
       ? undefined
-      : unreadable.get(name, this.#site.watchInterval ?? WATCH_INTERVAL_MS);
+      : unreadable.get(name, watchIntervalOf(this.#site, this.#watch.key));
     const failed = known?.version?.revision === revision ? known.version : undefined;
     // Repeat the known failure without a request if the outer index lists the same revision.
     if (known && (known.isResting || (failed && reading.listed && revision !== ''))) throw known.error;

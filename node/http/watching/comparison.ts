@@ -3,6 +3,7 @@ import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
+import { folderAt } from '../../../protocol/sites/folders.ts';
 import { STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import { isExcepted } from '../../../protocol/sites/watching.ts';
 import type { Listed } from '../formats/listing.ts';
@@ -82,7 +83,10 @@ export class Comparison {
   /** Returns undefined for a file that cannot be prefetched. */
   #keyOf(file: Listed): ResourceKey | undefined {
     const url = new URL(file.url);
-    const key = keyOf(url, { host: this.#url.host, site: this.#site });
+    // The origin of one folder must not have the files of another purged.
+    const folder = folderAt(this.#site, this.#url.pathname);
+    const isOutside = folder !== undefined && folder !== folderAt(this.#site, url.pathname);
+    const key = isOutside ? undefined : keyOf(url, { host: this.#url.host, site: this.#site });
     const shown = () => (url.origin + url.pathname).slice(0, 100);
     this.#hasOwn ||= key !== undefined;
     if ((key ?? (url.host === this.#url.host ? file.url : '')).length > STORED_KEY_MAX)

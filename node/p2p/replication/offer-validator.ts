@@ -126,9 +126,18 @@ export class OfferValidator {
     const requestedAt = Math.max(0, Math.min(offered.requestedAt, receivedAt));
     const provenance = { sources, witnesses: [], acceptedAt: Math.floor(clock.now()), signature };
     // An offer does not state its config hash. The signature is valid only if the signer had the same one as this PoP.
-    const configHash = effectiveRulesOfKey(site, offered.key).configHash || undefined;
-    const replica = { ...offered, key16, requestedAt, receivedAt, provenance, configHash };
-    if (!signatures.isValid(replica, signature)) {
+    const { configHash, formerHashes } = effectiveRulesOfKey(site, offered.key);
+    const replica = [...new Set([configHash, ...formerHashes])]
+      .map((one) => ({
+        ...offered,
+        key16,
+        requestedAt,
+        receivedAt,
+        provenance,
+        configHash: one || undefined,
+      }))
+      .find((one) => signatures.isValid(one, signature));
+    if (!replica) {
       this.unproven.set(holder, (this.unproven.get(holder) ?? 0) + 1);
       throw new PresageError('CONTENT_PROVENANCE', 'the signature is invalid, or was made under other rules');
     }

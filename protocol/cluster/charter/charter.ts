@@ -1,4 +1,5 @@
 import type { RegionId, SiteId } from '../../core/ids.ts';
+import type { Folder } from './folder.ts';
 import type { RegionHours } from './hours.ts';
 import type { Preset, Rule } from './rule.ts';
 
@@ -66,7 +67,7 @@ export interface Site {
   readonly id: SiteId;
   /** Host names in lower case; `*` matches every host that no other site names. */
   readonly hosts: readonly string[];
-  /** Base URL of the origin, `http://` or `https://`. */
+  /** Base URL of the origin, `http://` or `https://`; `NO_ORIGIN` if the site has only folders. */
   readonly origin: string;
   /** Value of the Host header sent to the origin; by default the client's. */
   readonly originHost?: string;
@@ -119,6 +120,8 @@ export interface Site {
   readonly rules?: readonly Rule[];
   /** Rules that apply after the site's own. */
   readonly preset?: Preset;
+  /** Never empty. */
+  readonly folders?: readonly Folder[];
   readonly trial?: ShadowRules;
   /** Whether a few hits are compared with the origin. Default: true. */
   readonly spotChecks?: boolean;
@@ -177,7 +180,9 @@ export const siteAllows = (site: Site, popName: string): boolean =>
 
 /**
  * Whether PoPs may ask the origin for URLs that only content has named. Such a URL may work once, or its file may be half
- * written, so the operator must opt in. Otherwise PoPs prefetch only what another PoP stores.
+ * written, so the operator must opt in. Otherwise PoPs prefetch only what another PoP stores. `folder` is that of the URL.
  */
-export const prefetchesFromOrigin = ({ prefetch, preset }: Pick<Site, 'prefetch' | 'preset'>): boolean =>
-  prefetch ?? preset !== undefined;
+export const prefetchesFromOrigin = (
+  site: Pick<Site, 'prefetch' | 'preset'>,
+  folder: { readonly preset?: unknown } | undefined,
+): boolean => site.prefetch ?? (folder ?? site).preset !== undefined;

@@ -6,6 +6,7 @@ import { decode, encode, messageSpec } from '../../core/wire/codec.ts';
 import { rows, siteId, text } from '../../core/wire/schemas.ts';
 import { ACME, nameList } from './acme.ts';
 import type { Charter, Site } from './charter.ts';
+import { foldersSchema } from './folder.ts';
 import { secretName } from './origin-settings.ts';
 import { packPresets, unpackPresets } from './preset-encoding.ts';
 import { presetSchema, RULES_LENGTH_MAX, type Rule, rulesSchema, shadowRulesSchema } from './rule.ts';
@@ -80,7 +81,10 @@ function withSiteValues(
  * Declares a key of a site that contains rules. They are encoded as the operator wrote them, in JSON, so that one schema
  * checks the TOML file and the document. Sites with equal rules share one text.
  */
-function rulesFeature(key: 'rules' | 'preset' | 'trial', schema: v.GenericSchema): CharterFeature {
+function rulesFeature(
+  key: 'rules' | 'preset' | 'trial' | 'folders',
+  schema: v.GenericSchema,
+): CharterFeature {
   const name = `sites.${key}`;
   const json = v.pipe(
     text(RULES_LENGTH_MAX),
@@ -110,9 +114,10 @@ function rulesFeature(key: 'rules' | 'preset' | 'trial', schema: v.GenericSchema
 const ruleFeature = (name: string, isUsedBy = (rule: Rule) => name in rule): CharterFeature => ({
   name: `rules.${name}`,
   encode({ sites }) {
-    const rules = sites.flatMap(({ rules, preset, trial }) =>
-      [rules, preset?.rules, trial?.rules, trial?.preset?.rules].flatMap((list) => list ?? []),
-    );
+    const rules = sites.flatMap(({ rules, preset, trial, folders = [] }) => [
+      ...[rules, preset?.rules, trial?.rules, trial?.preset?.rules].flatMap((list) => list ?? []),
+      ...folders.flatMap((folder) => [{ name: '', ...folder.settings }, ...(folder.preset?.rules ?? [])]),
+    ]);
     return rules.some(isUsedBy) ? encode(true) : undefined;
   },
   apply: (charter) => charter,
@@ -178,6 +183,7 @@ const FEATURES: readonly CharterFeature[] = [
     Object.keys(requestHeaders ?? {}).some((name) => name.toLowerCase() === 'via'),
   ),
   ruleFeature('overflow.downloads', ({ overflow }) => overflow === 'downloads'),
+  rulesFeature('folders', foldersSchema),
 ];
 
 /** Names of the features that this release can read. */

@@ -24,6 +24,8 @@ export interface Setting<T = unknown> {
   readonly isPerResponse?: boolean;
   /** Another setting. If a rule other than the site itself decides that one, only this rule can set this one. */
   readonly belongsTo?: string;
+  /** Whether it is meant for one origin, so that a folder takes it only from the rules that name the folder. */
+  readonly isForOneOrigin?: boolean;
   /** Returns the part of the value that shapes the origin's response, as plain data, or undefined if none does. */
   configHash?(value: T): unknown;
 }
@@ -220,15 +222,16 @@ export const SETTINGS = {
   }),
   requestHeaders: setting(headerChanges(RESERVED_IN_REQUESTS), {
     isTable: true,
+    isForOneOrigin: true,
     configHash: (changes) => sorted(Object.entries(changes).map((change) => JSON.stringify(change))),
   }),
   responseHeaders: setting(responseHeaders, { isTable: true, isPerResponse: true }),
   respond: setting(respond, { isPerRequest: true }),
   location: setting(location, { isPerRequest: true, belongsTo: 'respond' }),
-  rewrite: setting(rewrite),
+  rewrite: setting(rewrite, { isForOneOrigin: true }),
   compress: setting(v.boolean()),
   clientAddress: setting(clientAddress),
-  origin: setting<readonly string[]>(origins, { configHash: sorted }),
+  origin: setting<readonly string[]>(origins, { isForOneOrigin: true, configHash: sorted }),
   originHost: setting(originHost, { belongsTo: 'origin', configHash: (host) => host }),
   originTls: setting(originTls, { belongsTo: 'origin', isTable: true }),
   originTimeout: setting(
@@ -236,7 +239,7 @@ export const SETTINGS = {
     { belongsTo: 'origin' },
   ),
   originAuth: setting(originAuth, { belongsTo: 'origin', isTable: true, configHash: ({ kind }) => kind }),
-  follow: setting(listOf(followedHost), { configHash: sorted }),
+  follow: setting(listOf(followedHost), { isForOneOrigin: true, configHash: sorted }),
   authorize: setting(v.literal('origin', 'expected "origin"'), { configHash: (by) => by }),
   harmlessHeaders: setting(harmlessHeaders, { configHash: sorted }),
   staleIfError: setting(duration, { isPerResponse: true }),
@@ -252,7 +255,8 @@ export const SETTINGS = {
   speed: setting(speed, { isPerRequest: true }),
   volume: setting(volume, { isPerRequest: true }),
   concurrency: setting(concurrency, { isPerRequest: true }),
-  fileHosts: setting<readonly string[]>(fileHosts, { configHash: sorted }),
+  // These two shape only some responses; see `linkSettingsOf`.
+  fileHosts: setting<readonly string[]>(fileHosts, { isForOneOrigin: true, configHash: sorted }),
   publicUrl: setting(publicUrl, { configHash: (url) => url }),
   nextAfter404: setting(v.boolean('expected true or false, as in `nextAfter404 = true`'), {
     belongsTo: 'origin',
@@ -266,6 +270,9 @@ export const SETTING_NAMES = Object.keys(SETTINGS) as SettingName[];
 /** The values that the edge reads. A setting that no rule has is absent. */
 export type Settings = {
   readonly [K in SettingName]?: (typeof SETTINGS)[K] extends Setting<infer T> ? T : never;
+} & {
+  /** The folder of the URL, with the name of its preset. */
+  readonly folder?: { readonly path: string; readonly preset?: string };
 };
 
 /** The settings as optional entries of a table's schema. */

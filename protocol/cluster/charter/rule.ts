@@ -36,7 +36,11 @@ export type RuleConditions = {
 };
 
 /** A rule as the operator wrote it. Its name is `rule-3` if it had none, and `wordpress/admin` in a preset. */
-export type Rule = { readonly name: string } & RuleConditions & { readonly [K in SettingName]?: unknown };
+export type Rule = {
+  readonly name: string;
+  /** The path of the folder that has been expanded into this rule. No charter has such a rule. */
+  readonly folder?: string;
+} & RuleConditions & { readonly [K in SettingName]?: unknown };
 
 /** A preset as it was at signing. The settings outside its rules form the last rule, which has the preset's name. */
 export interface Preset {
@@ -120,7 +124,7 @@ export function conflictOf(
   if (rule.fileHosts && rule.path)
     return [
       'fileHosts',
-      'it must hold for an index and for its files, so write it on the site, or in a rule without `path`',
+      'it must hold for an index and for its files, so write it on the site or on a folder, or in a rule without `path`',
     ];
   if (rule.ignoreCase && !rule.path)
     return [undefined, '`ignoreCase` applies only to `path`, which the rule lacks'];

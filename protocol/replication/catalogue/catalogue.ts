@@ -294,8 +294,11 @@ export class Catalogue {
     if (!existing || existing.content !== replica.content || this.validity.of(existing) === 'gone')
       return undefined;
     if (!existing.body && !this.#options.entries.hasBlob(id, existing.content)) return undefined;
-    if ((existing.configHash ?? '') !== ticket.configHash || !this.#isRenewable(existing, replica))
-      return undefined;
+    const { trust } = this.#options;
+    const isAlike =
+      (existing.configHash ?? '') === ticket.configHash ||
+      (trust.hasCurrentConfigHash(existing) && trust.hasCurrentConfigHash(ticket));
+    if (!isAlike || !this.#isRenewable(existing, replica)) return undefined;
     // A 304 proves neither the body nor the old fields, so the replica still depends on its sources.
     const provenance = existing.provenance && { ...existing.provenance, signature: undefined };
     const handle = provenance

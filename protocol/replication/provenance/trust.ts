@@ -2,7 +2,7 @@ import { type Site, siteAllows } from '../../cluster/charter/charter.ts';
 import type { Revocation } from '../../cluster/membership/revocation.ts';
 import type { PopId, SiteId } from '../../core/ids.ts';
 import type { NamedPop, Replica } from '../../core/replica.ts';
-import { effectiveRulesOfKey } from '../../sites/effective-rules.ts';
+import { effectiveRulesOfKey, fitsConfig } from '../../sites/effective-rules.ts';
 import { SitePeriods } from '../../sites/periods.ts';
 import { isTainted } from './tainted.ts';
 
@@ -47,7 +47,7 @@ export class Trust {
     configHash = '',
   }: Pick<Replica, 'site' | 'key' | 'configHash'>): boolean {
     const site = this.#siteOf(id);
-    return !site || effectiveRulesOfKey(site, key).configHash === configHash;
+    return !site || fitsConfig(effectiveRulesOfKey(site, key), configHash);
   }
 
   /** See `tainted.ts`. */

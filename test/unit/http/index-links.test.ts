@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { jsonEditor, type LinkEditor, pageEditor } from '../../../node/http/formats/index-links.ts';
-import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOf, fitsConfig } from '../../../protocol/sites/effective-rules.ts';
 import { hostedFileAt, ownPathOf } from '../../../protocol/sites/file-hosts.ts';
 import { siteWarnings } from '../../../protocol/sites/warnings.ts';
 
@@ -128,6 +128,50 @@ describe('The file hosts of a site', () => {
       expect(warningOf({ rules: [{ path, authorize: 'origin' }] })).toMatch(
         /every client can read .*\/_files\/.*fileHosts = \[\]/,
       );
+  });
+
+  it.each([
+    [{ preset: 'npm', fileHosts: ['files.test'] }, 'fileHosts has no effect under the preset npm'],
+    [{ preset: 'maven', fileHosts: ['files.test'] }, 'fileHosts has no effect under the preset maven'],
+    [
+      { preset: 'cargo', origin: ['http://own.test', 'http://other.test'], nextAfter404: true },
+      'config.json has one `dl`',
+    ],
+  ])('get a warning under %j', (keys, text) => expect(siteWarnings([siteOf(keys)]).join()).toContain(text));
+
+  describe('and its stored responses', () => {
+    const ONE = { preset: 'pypi', fileHosts: ['files.test'] };
+    const TWO = { preset: 'pypi', fileHosts: ['a.test', 'files.test'] };
+    const CARGO = { preset: 'cargo', fileHosts: ['files.test'], publicUrl: 'https://mirror.test' };
+    const [WHEEL, CRATE] = ['/_files/files.test/a.whl', '/_files/files.test/a/1.0.0/download'];
+
+    it.each([
+      [ONE, TWO, WHEEL, true],
+      [ONE, TWO, '/packages/own.whl', true],
+      [ONE, TWO, '/simple/a/', false],
+      [ONE, TWO, '/whl/cpu/a/', false],
+      [TWO, ONE, WHEEL, true],
+      [TWO, ONE, '/_files/a.test/a.whl', false],
+      [ONE, TWO, '/_files/a.test/a.whl', false],
+      [CARGO, { ...CARGO, publicUrl: 'http://mirror.test' }, CRATE, true],
+      [CARGO, { ...CARGO, publicUrl: 'http://mirror.test' }, '/config.json', false],
+    ])('from %j to %j, %s stays: %s', (before, after, path, stays) => {
+      expect(fitsConfig(rulesAt(after, path), rulesAt(before, path).configHash)).toBe(stays);
+    });
+
+    it.each([
+      [ONE, WHEEL, '67404943753f2aa3'],
+      [ONE, '/simple/a/', '301e1f49aea555bd'],
+      [ONE, '/packages/own.whl', '67404943753f2aa3'],
+      [TWO, WHEEL, '2dddb8753dc5f2a4'],
+      [TWO, WHEEL, '67404943753f2aa3'],
+      [TWO, '/packages/own.whl', '67404943753f2aa3'],
+      [CARGO, CRATE, '2cd39f1786eb124c'],
+      [CARGO, '/config.json', '4f06b1209561a3d3'],
+      [CARGO, '/ge/ar/gear', '4f06b1209561a3d3'],
+    ])('under %j, %s stays as 0.7.0 has stored it', (keys, path, stored) => {
+      expect(fitsConfig(rulesAt(keys, path), stored)).toBe(true);
+    });
   });
 
   it('need a public URL for cargo, which a certificate implies', () => {

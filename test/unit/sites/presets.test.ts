@@ -7,6 +7,7 @@ import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { printProblem } from '../../../protocol/core/problems.ts';
 import { actionOf, queryOf } from '../../../protocol/sites/actions.ts';
 import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
+import { candidateOf } from '../../../protocol/sites/shadow-rules.ts';
 import { isWatched } from '../../../protocol/sites/watching.ts';
 
 const siteWith = (preset: string) => readSite({ id: 'www', hosts: ['h'], origin: 'http://o', preset });
@@ -24,6 +25,22 @@ function treatmentOf(preset: string, target: string, cookie?: string): string {
 }
 
 describe('Presets', () => {
+  it.each([
+    [{ preset: 'apt' }, { originHost: '$origin' }],
+    [{ preset: 'apt', originHost: 'own.test' }, { originHost: 'own.test' }],
+    [{ preset: 'pypi', origin: 'https://pypi.org' }, { originHost: '$origin' }],
+    [{ preset: 'oci' }, { originHost: '$origin' }],
+    [
+      { preset: 's3', originAuth: { secret: 'key' } },
+      { originHost: '$origin', originAuth: { kind: 's3', secret: 'key' } },
+    ],
+    [{ preset: 'wordpress' }, {}],
+  ])('reach the origin in shadow mode, and change nothing else: %j', (keys, settings) => {
+    const site = readSite({ id: 'www', hosts: ['h'], origin: 'http://o', trial: true, ...keys });
+    expect(effectiveRulesOf(site, 'h', '/pool/a.deb').settings).toEqual(settings);
+    expect(effectiveRulesOf(candidateOf(site), 'h', '/pool/a.deb').settings).toMatchObject(settings);
+  });
+
   it.each([
     ['wordpress', '/hello/', '10m'],
     ['wordpress', '/?p=1', '10m'],

@@ -1,7 +1,8 @@
 import { parse } from 'smol-toml';
 import { describe, expect, it } from 'vitest';
+import { readPreset } from '../../../node/cluster/preset-toml.ts';
 import { presetNames, presetText } from '../../../node/cluster/presets.ts';
-import { readPreset, readSite } from '../../../node/cluster/site-toml.ts';
+import { readSite } from '../../../node/cluster/site-toml.ts';
 import { siteWarnings } from '../../../protocol/sites/warnings.ts';
 
 const SITE = { id: 'shop', hosts: ['www.example.net'], origin: 'http://o' };

@@ -13,6 +13,7 @@ import { SITE_RULE } from '../../../../protocol/cluster/charter/rule.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { Clock } from '../../../../protocol/core/ports/clock.ts';
 import { rulesOf } from '../../../../protocol/sites/effective-rules.ts';
+import { hasPreset } from '../../../../protocol/sites/folders.ts';
 import { OUTAGE_ADVICE, plansForOutages } from '../../../../protocol/sites/outages.ts';
 import { candidateOf } from '../../../../protocol/sites/shadow-rules.ts';
 import type { Sites } from '../../../../protocol/sites/sites.ts';
@@ -135,7 +136,7 @@ function adviceFor(site: Site, record: SiteRecord, rows: number, now: number): S
       .slice(0, rows)
       .map(([name, cost]) => ({ name, ...sharesOf(cost) })),
     proposals: propose(record, {
-      hasPreset: candidateOf(site).preset !== undefined,
+      hasPreset: hasPreset(candidateOf(site)),
       listsHeaders: rulesOf(candidateOf(site)).some((rule) => 'harmlessHeaders' in rule),
     })
       .filter((proposal) => !isTried(proposal, site))

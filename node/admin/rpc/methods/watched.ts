@@ -11,6 +11,7 @@ type Needs = Parameters<typeof popName>[0] & { readonly actors: Pick<Actors, 'wa
 const row = v.object({
   index: text('Canonical key'),
   site: text('Site'),
+  folder: v.optional(text('Path of its folder, if it is in one')),
   home: nullable(text('Name of the PoP that checks it')),
   usedAt: nullable(instant('When a client used it, to the hour; null if none has')),
   changedAt: nullable(instant('When its last version was read; null if this PoP has none')),
@@ -34,9 +35,10 @@ export const watched = method({
     all.sort((a, b) => Number(!a.failure) - Number(!b.failure) || b.readAt - a.readAt);
     const indexes = all
       .slice(0, most)
-      .map(({ watch, site, home, readAt, checkedAt, published, failure }) => ({
+      .map(({ watch, site, folder, home, readAt, checkedAt, published, failure }) => ({
         index: watch.key,
         site,
+        ...(folder && { folder }),
         home: home === undefined ? null : popName(daemon, home),
         usedAt: watch.usedAt || null,
         changedAt: readAt || null,
@@ -50,15 +52,28 @@ export const watched = method({
   print({ indexes, total }) {
     if (total === 0)
       return 'This PoP knows no watched index. Name some in `watch` of a site, or use a preset.';
-    const rows = indexes.map(({ index, home, changedAt, checkedAt, newFiles, failure }) => [
+    const hasFolders = indexes.some(({ folder }) => folder);
+    const rows = indexes.map(({ index, folder = null, home, changedAt, checkedAt, newFiles, failure }) => [
       index,
+      ...(hasFolders ? [folder] : []),
       home,
       formatInstant(changedAt),
       formatInstant(checkedAt),
       newFiles,
       failure,
     ]);
-    const lines = table(['index', 'checked by', 'changed', 'checked here', 'new files', 'failure'], rows);
+    const lines = table(
+      [
+        'index',
+        ...(hasFolders ? ['folder'] : []),
+        'checked by',
+        'changed',
+        'checked here',
+        'new files',
+        'failure',
+      ],
+      rows,
+    );
     return [
       lines,
       total > rows.length && `and ${total - rows.length} more`,

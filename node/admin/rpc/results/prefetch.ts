@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
+import { hasPreset } from '../../../../protocol/sites/folders.ts';
 
 const NAMED_MAX = 3;
 
@@ -12,7 +13,7 @@ export const prefetchUnset = v.pipe(
 );
 
 export const prefetchUnsetOf = (sites: readonly Site[]): string[] =>
-  sites.filter(({ prefetch, preset }) => prefetch === undefined && !preset).map(({ id }) => id);
+  sites.filter((site) => site.prefetch === undefined && !hasPreset(site)).map(({ id }) => id);
 
 export function prefetchRows(sites: readonly string[]): [name: string, value: string][] {
   if (sites.length === 0) return [];

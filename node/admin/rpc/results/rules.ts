@@ -16,7 +16,9 @@ import {
   type CompiledRule,
   type EffectiveRules,
   effectiveRulesOf,
+  originTargetOf,
   type SettingSource,
+  withoutQuery,
 } from '../../../../protocol/sites/effective-rules.ts';
 import { hostedFileAt } from '../../../../protocol/sites/file-hosts.ts';
 import { canonicalTarget } from '../../../../protocol/sites/key.ts';
@@ -96,17 +98,23 @@ export function explainRules(
     return (isRead && !action) || !['lifetime', 'ignore', 'key', 'compress'].includes(setting);
   });
   const limiters = (action?.kind !== 'respond' && limitersOf(effectiveRules, request)) || {};
-  const facts = { ...actionFacts(action, path, request), ...limitFacts(limiters, request) };
+  const { folder } = effectiveRules.settings;
+  const facts: Record<string, string> = {
+    ...(folder && { folder: folder.path }),
+    ...actionFacts(action, path, request),
+    ...limitFacts(limiters, request),
+  };
   for (const source of sources) {
     const { type = [], status = [] } = source.rule.written;
     const responses = [...status, ...type].join(', ');
     for (const [key, value] of Object.entries(settingFacts(source)))
       facts[responses ? `${key} for ${responses}` : key] = value;
   }
-  if (effectiveRules.rewritten !== undefined && facts.rewrite)
-    facts['path at the origin'] = effectiveRules.rewritten;
-  const file = facts.fileHosts === undefined ? undefined : hostedFileAt(effectiveRules.settings, path);
+  const atOrigin = originTargetOf(effectiveRules, path);
+  const file = facts.fileHosts === undefined ? undefined : hostedFileAt(effectiveRules.settings, atOrigin);
   if (file) facts['fetched from'] = `${file.server}${file.target}, without credentials`;
+  else if (action?.kind !== 'respond' && (folder || effectiveRules.rewritten !== undefined))
+    facts['path at the origin'] = withoutQuery(atOrigin);
   const refusing = LIMIT_NAMES.filter((name) => name !== 'speed' && limiters[name]).join(' or ');
   const above =
     (limiters.speed ? '; slowed to its speed' : '') +

@@ -17,6 +17,7 @@ import {
 } from '../../../../protocol/replication/parent-messages.ts';
 import { isNeverCached } from '../../../../protocol/sites/actions.ts';
 import type { Audience } from '../../../../protocol/sites/audience.ts';
+import { fitsConfig } from '../../../../protocol/sites/effective-rules.ts';
 import { isCanonicalKey } from '../../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../../protocol/sites/keying.ts';
 import type { Sites } from '../../../../protocol/sites/sites.ts';
@@ -177,7 +178,7 @@ export class Children {
     if (!isBackground) request.shape(effectiveRules.settings, true);
     // Refuse unknown headers, and also a path that is no usual spelling of the key.
     const isPlain = mayLeavePop(resolved, headers) && request.lines(FACTS.unknown).length === 0;
-    if (effectiveRules.configHash !== configHash || !isPlain || request.needsForwardAuth)
+    if (!fitsConfig(effectiveRules, configHash) || !isPlain || request.needsForwardAuth)
       throw new PresageError('CONTENT_FORBIDDEN', 'the request was made under other rules, or is personal');
     return { request, resolved };
   }

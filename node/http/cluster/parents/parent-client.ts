@@ -164,7 +164,9 @@ export class ParentClient {
   ): Promise<Answer> {
     const { clock, demand, metrics, purges } = this.#deps;
     const isUpToDate = purges.beginPull();
-    const { configHash, settings } = file.effectiveRules;
+    const { formerHashes, settings } = file.effectiveRules;
+    // A parent of any release accepts the former hash.
+    const configHash = formerHashes[0] ?? file.effectiveRules.configHash;
     const requestedAt = clock.now();
     signal.throwIfAborted();
     const arriving = link.request(

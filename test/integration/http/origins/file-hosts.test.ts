@@ -1,11 +1,15 @@
+import { readFileSync } from 'node:fs';
 import { createServer, type IncomingHttpHeaders, type RequestListener } from 'node:http';
+import { createServer as createSecureServer } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { gzipSync } from 'node:zlib';
 import { afterEach, describe, expect, it } from 'vitest';
 import { readSite } from '../../../../node/cluster/site-toml.ts';
 import { createOrigin } from '../../../../node/http/origins/client.ts';
 import type { OriginRequest } from '../../../../node/http/origins/origin.ts';
+import { trustSystem } from '../../../../node/platform/authorities.ts';
 import { realClock } from '../../../support/edge-under-test.ts';
+import { selfSigned } from '../../../support/self-signed.ts';
 import { CountingMetrics, silentLog } from '../../../support/step-clock.ts';
 import { Stage } from '../../../system/real/stage.ts';
 
@@ -108,9 +112,29 @@ describe('An origin with `fileHosts`', () => {
       expect([fields.vary, fields['content-encoding'], fields['repr-digest'], seen[0]?.range].join()).toBe(
         'Accept,,,',
       );
-      expect((await fetch('/project/a/')).body === pageAt(host)).toBe(true);
+      expect((await fetch('/whl/cpu/a/')).body === pageAt(folder)).toBe(true);
+      expect((await fetch('/simple/a/notes.txt')).body === pageAt(host)).toBe(true);
     },
   );
+
+  it('trusts a file host with an authority of the system, although the origin has its own', async () => {
+    const [own, common] = [
+      selfSigned(stage.folder('own'), ['own.test']),
+      selfSigned(stage.folder('common'), ['localhost']),
+    ];
+    const tls = { cert: readFileSync(common.certificate), key: readFileSync(common.key) };
+    const port = await stage.listen(createSecureServer(tls, (_, response) => response.end('wheel')));
+    const system = trustSystem() as string[];
+    system.push(String(tls.cert));
+    stage.defer(() => system.pop());
+    const { fetch } = await start((_, response) => response.end());
+    const server = `https://localhost:${port}`;
+    const keys = { origin: server, fileHosts: [server], originTls: { ca: own.certificate } };
+    expect((await fetch(`/_files/localhost_${port}/a.whl`, {}, keys)).body).toBe('wheel');
+    await expect(fetch('/a.whl', {}, keys)).rejects.toMatchObject({
+      code: expect.stringMatching(/^ORIGIN_/),
+    });
+  });
 
   it('fails for an index that cannot be decompressed', async () => {
     const { fetch } = await start((_, response) =>
