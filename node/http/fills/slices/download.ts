@@ -137,11 +137,15 @@ export class Download implements Competitor {
     });
   }
 
-  /** Yields a range for the owner, however far ahead it is. Throws if its start has been read. */
+  /** Yields a range for the owner, however far ahead it is. Throws and closes if its start has been read. */
   async *rest(range: ByteRange, owner: Reader): AsyncGenerator<Buffer> {
     for (let last: unknown; last !== this.#last; await this.#last.read) last = this.#last;
     const isThere = this.isOpen && this.#position <= range.start && range.end <= this.#options.range.end;
-    if (!isThere) throw new PresageError('CONTENT_MISSING', 'the response does not have the range');
+    if (!isThere) {
+      // Free the connection, because the origin may allow no second one for the rest.
+      this.#close();
+      throw new PresageError('CONTENT_MISSING', 'the response does not have the range');
+    }
     for await (const piece of this.cut(range, owner)) {
       await owner.received?.(piece.length);
       yield piece;

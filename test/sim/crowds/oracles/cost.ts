@@ -142,6 +142,8 @@ function isKept(evidence: Evidence, target: Target): boolean {
     file.audience === 'public' &&
     !evidence.mayEvict &&
     changesOf(evidence, target) === 0 &&
+    // While the origin is silent, the lock lets further requests through.
+    !evidence.fetchesOf(target).some(({ fault, status }) => fault === 'outage' && status < 300) &&
     !evidence.lacks(ALWAYS, 'memory', 'spare memory') &&
     evidence.exchangesOf(target).every((exchange) => evidence.isAnonymous(exchange))
   );
@@ -152,7 +154,7 @@ function ofRepetition(evidence: Evidence, target: Target): Finding | undefined {
   for (const [pop, fetches] of Map.groupBy(forClients(evidence, target), (fetch) => fetch.pop)) {
     const [repeated, allowed] = evidence.isSliced(target.file)
       ? [repeatedBytes(fetches), repeatableBytes(fetches)]
-      : [bytesAfterWhole(evidence, fetches), 0];
+      : [bytesAfterWhole(fetches, evidence.exchangesOf(target)), 0];
     const most = allowed + auditedBytes(evidence, target);
     const detail = `${inMib(repeated)} again to PoP ${pop}, above ${inMib(most)}`;
     if (repeated > most) return { what: 'the origin sends the same bytes twice', detail, path: target.path };
@@ -188,15 +190,19 @@ function repeatableBytes(fetches: readonly Fetch[]): number {
 }
 
 /** Returns the bytes of the requests that came well after the origin had sent all of a file. */
-function bytesAfterWhole({ setup }: Evidence, fetches: readonly Fetch[]): number {
+function bytesAfterWhole(fetches: readonly Fetch[], exchanges: readonly Exchange[]): number {
   const wholes = fetches.filter(
     ({ status, bytes, length }) => status === 200 && length > 0 && bytes === length,
   );
   // The reader of a response that has failed continues it by itself.
   if (fetches.some(({ fault }) => fault)) return 0;
-  // A request may have left the PoP before, and have got a 404 or a redirect from the first origin.
-  const storedAt = Math.min(...wholes.map(({ end }) => end)) + 1_000 + (setup.second ? setup.thinkMs : 0);
-  return sum(fetches, ({ start, bytes }) => (start > storedAt ? bytes : 0));
+  const storedAt = Math.min(...wholes.map(({ end }) => end)) + 1_000;
+  // A request that was passed on before may have waited for a connection, or for a 404 of the first origin.
+  const decidedUntil = Math.max(
+    storedAt,
+    ...exchanges.map(({ start, head, end }) => (start < storedAt ? (head?.at ?? end) : 0)),
+  );
+  return sum(fetches, ({ start, bytes }) => (start > decidedUntil ? bytes : 0));
 }
 
 function fromPeersAtMost(evidence: Evidence, target: Target, pop: number): number {
@@ -217,7 +223,10 @@ function pulledAtMost(evidence: Evidence, target: Target): number {
   const size = largestSizeOf(evidence, target);
   const editions =
     target.file.validator === 'none' ? evidence.fetchesOf(target).length : 1 + changesOf(evidence, target);
-  return editions * (size + Math.min(size, evidence.setup.pops > 2 ? 2 * MIB : 0));
+  // The slices that are being pulled ahead of a client are given up when it leaves.
+  const left = evidence.exchangesOf(target).filter(({ ending }) => ending === 'left').length;
+  const abandoned = evidence.isSliced(target.file) ? left * AHEAD_BYTES : 0;
+  return editions * (size + Math.min(size, evidence.setup.pops > 2 ? 2 * MIB : 0)) + abandoned;
 }
 
 /** Returns the bytes that other PoPs may send for a request without their being stored. */
