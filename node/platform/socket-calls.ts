@@ -3,13 +3,14 @@ import { PresageError } from '../../protocol/core/errors.ts';
 import type { KeptSocket } from '../config/listeners.ts';
 import { libcFunction } from './libc.ts';
 
-// Node can listen on a descriptor, but cannot inspect or duplicate one, or send it to a program of another kind.
+// Node can listen on a descriptor, but cannot inspect or duplicate one, accept from it at will, or send it to a program of another kind.
 
 const AF = { unix: 1, ipv4: 2, ipv6: 10 };
 const SOL_SOCKET = 1;
 const SO_TYPE = 3;
 const SOCK_DGRAM = 2;
 const SOCK_CLOEXEC = 0o2000000;
+const SOCK_NONBLOCK = 0o4000;
 const SCM_RIGHTS = 1;
 const F_DUPFD_CLOEXEC = 1030;
 const SHUT_RD = 0;
@@ -29,6 +30,8 @@ export interface SocketCalls {
   duplicate(fd: number): number;
   /** Returns `undefined` if the descriptor is no socket of IP or Unix. */
   addressOf(fd: number): SocketAddress | undefined;
+  /** Returns the descriptor of a connection that waits at a listening socket, or `undefined` if it can accept none. */
+  accept(fd: number): number | undefined;
   /** Makes a TCP socket stop listening, in all processes that have it. */
   stopListening(fd: number): void;
   close(fd: number): void;
@@ -52,7 +55,7 @@ export async function descriptorOf({ fd }: KeptSocket): Promise<number> {
 }
 
 async function load(): Promise<SocketCalls | undefined> {
-  const [fcntl, getsockname, getsockopt, shutdown, close, socket, sendmsg] = await Promise.all(
+  const [fcntl, getsockname, getsockopt, shutdown, close, socket, sendmsg, accept4] = await Promise.all(
     [
       'int fcntl(int, int, int)',
       'int getsockname(int, void *, void *)',
@@ -61,9 +64,11 @@ async function load(): Promise<SocketCalls | undefined> {
       'int close(int)',
       'int socket(int, int, int)',
       'long sendmsg(int, const msghdr *, int)',
+      'int accept4(int, void *, void *, int)',
     ].map(libcFunction),
   );
-  if (!fcntl || !getsockname || !getsockopt || !shutdown || !close || !socket || !sendmsg) return undefined;
+  if (!fcntl || !getsockname || !getsockopt || !shutdown || !close || !socket || !sendmsg || !accept4)
+    return undefined;
   if (endianness() !== 'LE' || !process.arch.endsWith('64')) return undefined;
   return {
     duplicate(fd) {
@@ -80,6 +85,10 @@ async function load(): Promise<SocketCalls | undefined> {
       if (getsockname(fd, address, Int32Array.of(ADDRESS_BYTES)) !== 0) return undefined;
       getsockopt(fd, SOL_SOCKET, SO_TYPE, type, Int32Array.of(4));
       return decodeAddress(address, type[0] === SOCK_DGRAM ? 'udp' : 'tcp');
+    },
+    accept(fd) {
+      const accepted = Number(accept4(fd, null, null, SOCK_NONBLOCK | SOCK_CLOEXEC));
+      return accepted < 0 ? undefined : accepted;
     },
     stopListening: (fd) => void shutdown(fd, SHUT_RD),
     close: (fd) => void close(fd),

@@ -1,14 +1,27 @@
 import { once } from 'node:events';
-import { type AddressInfo, createServer, type ListenOptions, type Server, type Socket } from 'node:net';
+import {
+  type AddressInfo,
+  createServer,
+  type ListenOptions,
+  type Server,
+  Socket,
+  type SocketConstructorOpts,
+} from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { isIpv6Only, type KeptSocket, type ListenerSpec } from '../../config/listeners.ts';
-import { descriptorOf, LISTEN_BACKLOG } from '../../platform/socket-calls.ts';
+import { descriptorOf, LISTEN_BACKLOG, type SocketCalls, socketCalls } from '../../platform/socket-calls.ts';
 import { limitUnsentBytes } from '../../platform/tcp-options.ts';
 import { clearSocket } from '../../platform/unix-socket.ts';
 import { setRemoteAddress } from './proxy-protocol.ts';
 
 /** Stands for the clients of Unix sockets in quotas, logs and `http.trusted`. */
 const LOCAL_ADDRESS = '127.0.0.1';
+
+/**
+ * Connections that a listener accepts in one turn of the event loop. libuv accepts only one, however long turns take, so
+ * with turns of 20 ms the 51st client of each second would wait in the backlog for ever longer.
+ */
+const TURN_CONNECTIONS = 8;
 
 type Options = ListenOptions & { readonly kept: KeptSocket | undefined };
 
@@ -28,6 +41,7 @@ interface AcceptorDeps {
 export class Acceptors {
   readonly #deps: AcceptorDeps;
   #open: readonly Acceptor[] = [];
+  #calls: SocketCalls | undefined;
 
   constructor(deps: AcceptorDeps) {
     this.#deps = deps;
@@ -38,6 +52,7 @@ export class Acceptors {
    * address cannot be bound, restores the previous state and throws the system error. Calls must not overlap.
    */
   async replace(specs: readonly ListenerSpec[], reusePort = false): Promise<ListenerSpec[]> {
+    this.#calls ??= await socketCalls();
     const removed = new Set(this.#open);
     const next = specs.map((spec) => {
       const options = listenOptions(spec, specs, reusePort);
@@ -62,14 +77,30 @@ export class Acceptors {
     // A connection that waits for memory must not be read.
     const server = createServer({ noDelay: true, pauseOnConnect: true });
     const acceptor = { options, server, secure };
-    server.on('connection', (socket) => {
+    const accept = (socket: Socket) => {
       if (options.path !== undefined) setRemoteAddress(socket, LOCAL_ADDRESS);
       this.#deps.accept(socket, acceptor.secure);
+    };
+    server.on('connection', (first) => {
+      accept(first);
+      for (let count = 1; count < TURN_CONNECTIONS; count++) {
+        const next = this.#waitingAt(server);
+        if (!next) break;
+        accept(next);
+      }
     });
     server.on('error', (error) => {
       if (server.listening) this.#deps.failed(error);
     });
     return acceptor;
+  }
+
+  /** Accepts a connection as `server` would. Leaves a failure to that, which meets it in the next turn. */
+  #waitingAt(server: Server): Socket | undefined {
+    const { _handle: listening } = server as { _handle?: { readonly fd: number } | null };
+    const fd = listening ? this.#calls?.accept(listening.fd) : undefined;
+    if (fd === undefined) return undefined;
+    return new Socket({ fd, pauseOnCreate: true } as SocketConstructorOpts).setNoDelay();
   }
 }
 

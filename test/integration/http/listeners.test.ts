@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { connect } from 'node:net';
+import { connect, type Socket } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -29,6 +29,32 @@ describe('Acceptors', () => {
       ask: (host: string) => text(connect(port, host)),
     };
   }
+
+  it.runIf(process.platform === 'linux')(
+    'accepts eight connections in a turn, and reads none of them',
+    async () => {
+      const accepted: Socket[] = [];
+      const atTurnEnds = new Set<number>();
+      const acceptors = new Acceptors({
+        accept(socket) {
+          accepted.push(socket);
+          setImmediate(() => atTurnEnds.add(accepted.length));
+        },
+        failed: (error) => expect.fail(error.message),
+      });
+      onTestFinished(async () => void (await acceptors.replace([])));
+      const [bound] = await acceptors.replace([{ host: '127.0.0.1', port: 0, secure: false }]);
+      const { port } = bound as { port: number };
+      const clients = Array.from({ length: 20 }, () => connect(port, '127.0.0.1'));
+      const echoes = Promise.all(clients.map((client, at) => text(client.end(`client ${at}`))));
+      await expect.poll(() => [...atTurnEnds]).toEqual([8, 16, 20]);
+      for (const socket of accepted) {
+        expect([socket.remoteAddress, socket.bytesRead]).toEqual(['127.0.0.1', 0]);
+        socket.pipe(socket);
+      }
+      expect(await echoes).toEqual(clients.map((_, at) => `client ${at}`));
+    },
+  );
 
   it.runIf(hasIpv6)('serves IPv4 on [::] unless it has a listener of its own', async () => {
     const { listen, ask } = await start();
