@@ -15,6 +15,7 @@ import type { Client } from './client.ts';
 import { FetchQueue, type FetchQueueDeps, QUEUED_MAX } from './fetch-queue.ts';
 import type { SharedBuckets } from './rule-buckets.ts';
 import { RuleLimits } from './rule-limits.ts';
+import { SpareTurns, START_BYTES } from './spare-turns.ts';
 import { Turns } from './turns.ts';
 
 // Quotas keep one client network from starving the others. A hit from memory is cheap, and is not counted. Any other
@@ -123,6 +124,7 @@ export class Quotas {
   /** The limits that rules set. They apply to hits too. */
   readonly ofRules: RuleLimits;
   readonly fetches: FetchQueue;
+  readonly spareTurns: SpareTurns;
   readonly #deps: QuotaDeps;
   readonly #limits: Readonly<Record<keyof QuotaOptions, Limit>>;
   readonly #inFlight = new Map<string, number>();
@@ -146,6 +148,7 @@ export class Quotas {
     this.#deps = deps;
     this.ofRules = new RuleLimits(clock);
     this.#turns = new Turns(clock, deps.yieldTurn, TURN_BYTES);
+    this.spareTurns = new SpareTurns(clock, deps.yieldTurn);
     const isExhausted = () => deps.memory.isExhausted;
     // Check memory again before each fetch, because a burst is admitted before it allocates any.
     this.fetches = new FetchQueue(
@@ -219,7 +222,10 @@ export class Quotas {
         if (isExempt) return pause;
         const delay = isShared ? undefined : this.#spend(network, 'bandwidth', bytes, waiter);
         if (!isLarge) return delay;
-        const turn = () => during(stopwatch, 'processor', this.#turns.take(bytes));
+        const take = () => this.#turns.take(bytes);
+        const isStart = receivedBytes <= START_BYTES;
+        const turn = () =>
+          during(stopwatch, 'processor', isStart ? take() : this.spareTurns.wait(bytes).then(take));
         return pause || delay ? Promise.all([pause, delay]).then(turn) : turn();
       },
       becomeStream: () => {

@@ -71,7 +71,7 @@ export class Fill {
   readonly outcome: Promise<FillOutcome>;
   /** The replica, once it is stored. Never rejects. */
   readonly done: Promise<Replica | undefined>;
-  /** Throttles a replication to its share of the bandwidth, until a client waits for it. */
+  /** Throttles a replication to its share of the bandwidth and to spare turns, until a client waits for it. */
   readonly pace: Pace | undefined;
   /** Resolves when clients should get the stale response; see `OriginRequest.onLate`. */
   readonly late = Promise.withResolvers<void>();

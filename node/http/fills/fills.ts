@@ -277,6 +277,7 @@ export class Fills {
   #begin(request: FillRequest, { ticket, run, lock, chooseRoute }: Start): Fill {
     const { resolved, requester, replication } = request;
     const { deps, options } = this.#context;
+    const pace = replication?.pace;
     const fill: Fill = new Fill({
       key16: resolved.key16,
       ticket,
@@ -284,7 +285,7 @@ export class Fills {
       isOwnRequest: isOwnRequest(request),
       waiters: new Waiters(deps.clock, requester, () => this.#placeWithoutClient(fill, request)),
       lock: lock ?? new Lock(deps.clock, options.collapseTimeoutMs),
-      pace: replication?.pace,
+      pace: pace && ((bytes) => pace(bytes).then(() => this.#context.spareTurn(bytes))),
       joinable: this.#running,
       chooseRoute,
       run,

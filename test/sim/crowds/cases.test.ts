@@ -159,6 +159,34 @@ it.each(Object.entries(CASES))('no oracle objects if %s', async (_, written) => 
   expect(history.exchanges.some(({ takenBytes }) => takenBytes > 0)).toBe(true);
 });
 
+it('on a busy processor, a page and the start of a film go before long downloads, which keep moving', async () => {
+  const busy = { type: 'shortage', atMs: 2_000, pop: 0, of: 'processor', ms: 12_000 } as const;
+  const film = { size: 60 * MIB, extension: 'mp4' as const };
+  const watched = { leaves: { afterMs: 12_000 } };
+  const waitsBeside = async (clients: number) => {
+    const history = await play({
+      setup: { originBytesPerMs: 6_000 },
+      file: film,
+      steps: [
+        busy,
+        visit(1, watched, { clients, copies: 1 }),
+        visit(5, {}, { file: PAGES }),
+        visit(7, part(40, 2 * MIB)),
+      ],
+    });
+    expect(judge(history).map((violation) => storyOf(history, violation))).toEqual([]);
+    const downloads = history.exchanges.slice(0, clients);
+    const takenAt = (ms: number) =>
+      downloads.map(({ progress }) => progress.findLast(([at]) => at <= ms)![1]);
+    const [early, late] = [takenAt(4_000), takenAt(12_000)];
+    for (const [at, bytes] of late.entries()) expect(bytes - early[at]!).toBeGreaterThanOrEqual(3 * MIB);
+    return history.exchanges.slice(clients).map(({ start, end }) => end - start);
+  };
+  const [alone, crowded] = [await waitsBeside(1), await waitsBeside(16)];
+  expect(crowded).toHaveLength(2);
+  for (const [at, ms] of crowded.entries()) expect(ms).toBeLessThan(1.5 * alone[at]!);
+});
+
 it('a range that came while memory was short makes no later one fetch the whole file', async () => {
   const { fetches } = await play({
     file: { size: 100 * MIB },

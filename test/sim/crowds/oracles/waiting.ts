@@ -1,5 +1,5 @@
-import { type Exchange, overlap } from '../history.ts';
-import { PAGES } from '../plot.ts';
+import { cacheStatusOf, type Exchange, overlap } from '../history.ts';
+import { MIB, PAGES } from '../plot.ts';
 import { about, type Evidence, type Finding, inSeconds, sum } from './evidence.ts';
 
 // Waiting: a page takes the time of its way and its bytes, however many large files are being sent. It may take longer
@@ -11,6 +11,9 @@ const SLACK_MS = 500;
 const FETCHES_PER_MS = { network: 0.15, short: 0.1 };
 /** The least rate of all downloads together on a busy processor. */
 const BUSY_BYTES_PER_MS = 25_000;
+/** The start of a response, and the rate that the rest keeps there: 4 Mbit/s for each of the eight slices that may be open. */
+const START_BYTES = 2 * MIB;
+const LATER_BYTES_PER_MS = 8 * 500;
 /** Time in which a PoP notices that a download has paused, and tests that it can continue later, ms. */
 const PAUSE_MS = 5_000;
 
@@ -42,16 +45,22 @@ function boundOf(evidence: Evidence, exchange: Exchange): number {
   const { setup, history } = evidence;
   const others = history.exchanges.filter((other) => overlap(other, exchange, 1_000));
   const neighbors = others.filter(({ address }) => networkOf(address) === networkOf(exchange.address));
-  const downloads = others.filter(({ visit }) => visit.file !== PAGES);
   let ms = wayMs(evidence, exchange) + neighbors.length / FETCHES_PER_MS.network;
   // A parent takes 256 responses of a PoP, and 64 of one of its networks.
   if (exchange.visit.pop === setup.cutOff) ms += (others.length / 64) * wayMs(evidence, exchange);
   if (evidence.lacks(exchange, 'files', 'processor')) ms += SLACK_MS + others.length / FETCHES_PER_MS.short;
   if (evidence.lacks(exchange, 'processor'))
-    ms += (downloads.length * exchange.file.size) / BUSY_BYTES_PER_MS;
+    ms += (sum(others, (other) => weightOf(other, exchange)) * exchange.file.size) / BUSY_BYTES_PER_MS;
   return setup.originConnections === undefined
     ? ms
     : ms + connectionMs(evidence, exchange, setup.originConnections);
+}
+
+/** Returns how much another request may compete with a page on a busy processor. Only its start does so as an equal. */
+function weightOf({ visit, progress }: Exchange, page: Exchange): number {
+  if (visit.file === PAGES) return 0;
+  const takenBytes = progress.findLast(([at]) => at <= page.start)?.[1] ?? 0;
+  return takenBytes < START_BYTES ? 1 : LATER_BYTES_PER_MS / BUSY_BYTES_PER_MS;
 }
 
 /** Returns how long other fetches may keep all connections to the origin. Only a download in slices can give way. */
@@ -70,8 +79,14 @@ function connectionMs(evidence: Evidence, exchange: Exchange, connections: numbe
       (givesWay ? Math.min(waitMs, thinkMs + bytes / originBytesPerMs + PAUSE_MS) : waitMs)
     );
   });
+  // A passed response keeps its connection until its client has read it, even if the origin has sent all.
+  const passedMs = sum(evidence.history.exchanges, (other) =>
+    other !== exchange && overlap(other, exchange) && /fwd-status=20.(?!.*stored)/.test(cacheStatusOf(other))
+      ? Math.min(other.end, exchange.end) - Math.max(other.start, exchange.start)
+      : 0,
+  );
   // One network gets at most half of the connections, and paused downloads may keep a quarter.
-  return busyMs / (connections / 4);
+  return (busyMs + passedMs) / (connections / 4);
 }
 
 const networkOf = (address: string): string => address.replace(/\.\d+$/, '');
