@@ -142,8 +142,8 @@ function isKept(evidence: Evidence, target: Target): boolean {
     file.audience === 'public' &&
     !evidence.mayEvict &&
     changesOf(evidence, target) === 0 &&
-    // While the origin is silent, the lock lets further requests through.
-    !evidence.fetchesOf(target).some(({ fault, status }) => fault === 'outage' && status < 300) &&
+    // In an outage, the lock lets further requests through, and the last attempt for the rest of a body has no range.
+    evidence.during(ALWAYS, ['outage']).length === 0 &&
     !evidence.lacks(ALWAYS, 'memory', 'spare memory') &&
     evidence.exchangesOf(target).every((exchange) => evidence.isAnonymous(exchange))
   );
