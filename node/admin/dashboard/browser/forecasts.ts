@@ -6,6 +6,8 @@ import { area, line, stretched, topOf } from './shapes.ts';
 
 /** Share of the error of the guess within which a forecast counts as equally good. */
 const SIMILAR = 0.1;
+/** Requests in a step below which chance alone puts a perfect forecast off by more than a quarter. */
+const JUDGED_REQUESTS = 10;
 
 /** The requests of each region against their forecast. */
 export function forecastSection({ stepMs, totals }: Overview['forecasts']): Markup {
@@ -17,7 +19,10 @@ export function forecastSection({ stepMs, totals }: Overview['forecasts']): Mark
       html`<path class="base" d="${area([], actual, top)}"/><path d="${line(actual, top)}"/>`,
       html`<path class="ahead" d="${line(expected, top)}"/>`,
     ]);
-    return { cells: [region, chart, percent(error), verdictOf(error, naiveError)] };
+    const judged = hasFewRequests(actual, stepMs)
+      ? ['–', 'too few requests to judge']
+      : [percent(error), verdictOf(error, naiveError)];
+    return { cells: [region, chart, ...judged] };
   });
   const columns: Column[] = [
     ['Region'],
@@ -27,8 +32,15 @@ export function forecastSection({ stepMs, totals }: Overview['forecasts']): Mark
   ];
   return section('Forecasts', '', [
     table('errors', columns, rows),
-    note('The guess is that requests stay as they were. With few requests, both are far off.'),
+    note('The guess is that requests stay as they were.'),
   ]);
+}
+
+/** Looks at the step of the average request, so that idle steps do not hide a crowd. */
+function hasFewRequests(perSecond: readonly number[], stepMs: number): boolean {
+  const counts = perSecond.map((rate) => (rate * stepMs) / 1000);
+  const sumOf = (power: number) => counts.reduce((sum, count) => sum + count ** power, 0);
+  return sumOf(2) < JUDGED_REQUESTS * sumOf(1);
 }
 
 function verdictOf(error: number, guessError: number | null): string {

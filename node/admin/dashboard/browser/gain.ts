@@ -19,8 +19,10 @@ export function gainSection(site?: string): Markup {
 function accountOf({ summary, sites, days, unreachable }: Gain): MarkupContent {
   const used = days.filter(({ requests }) => requests > 0);
   const missing = listed(unreachable);
+  // The first clause has the result. Causes and costs follow the tables.
+  const [, result = summary, details = ''] = /^(.*?)[.:] (.*)/s.exec(summary) ?? [];
   return [
-    html`<p class="lead">${prose(summary)}</p>`,
+    html`<p class="lead">${prose(details ? `${result}.` : result)}</p>`,
     sites.length > 1 &&
       tableOf(
         'Site',
@@ -31,6 +33,7 @@ function accountOf({ summary, sites, days, unreachable }: Gain): MarkupContent {
         'Day (UTC)',
         used.map((one) => rowOf(dayFormat.format(one.start), one)),
       ),
+    details && note(prose(details.charAt(0).toUpperCase() + details.slice(1))),
     missing && note(`Not included, because unreachable or of an older version: ${missing}.`),
   ];
 }

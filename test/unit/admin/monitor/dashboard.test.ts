@@ -1,6 +1,7 @@
 import { describe, expect, expectTypeOf, it } from 'vitest';
 import type { Api } from '../../../../node/admin/dashboard/api.ts';
 import { findAsset } from '../../../../node/admin/dashboard/assets.ts';
+import { forecastSection } from '../../../../node/admin/dashboard/browser/forecasts.ts';
 import { bitRate, compact, number } from '../../../../node/admin/dashboard/browser/format.ts';
 import { html } from '../../../../node/admin/dashboard/browser/markup.ts';
 import { area, line } from '../../../../node/admin/dashboard/browser/shapes.ts';
@@ -11,6 +12,18 @@ expectTypeOf<{ [M in keyof Api]: Api[M]['params'] }>().toExtend<{ [M in keyof Ap
 expectTypeOf<{ [M in keyof Api]: Result<M> }>().toExtend<{ [M in keyof Api]: Api[M]['result'] }>();
 
 describe('Dashboard', () => {
+  it.each([
+    ['a few in each step', [0.1, 0, 0.2, 0.1], false],
+    ['many in each step', [2, 3, 2, 1], true],
+    ['one crowd between idle steps', [0, 0, 0, 0, 0, 0, 0, 1, 0, 0], true],
+  ])('judges a forecast only by enough requests: %s', (_, actual, isJudged) => {
+    const totals = [{ region: 'eu', actual, expected: actual, error: 2.09, naiveError: 1 }];
+    const shown = JSON.stringify(
+      forecastSection({ stepMs: 30_000, aheadMs: 30_000, errors: [], hits: 0, totals }),
+    );
+    expect([shown.includes('209'), shown.includes('too few requests')]).toEqual([isJudged, !isJudged]);
+  });
+
   it.each([
     '/dashboard/../assets.ts',
     '/dashboard/%2e%2e/api.ts',
