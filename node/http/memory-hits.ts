@@ -12,7 +12,7 @@ import { formOf } from './delivery/compression.ts';
 import { PreparedResponses } from './delivery/prepared-responses.ts';
 import { lacksParameters } from './delivery/redirected-query.ts';
 import type { PreparedResponse } from './messages/prepared-response.ts';
-import { type Arrival, heldFor } from './messages/stopwatch.ts';
+import { type Arrival, waitedSince } from './messages/stopwatch.ts';
 import type { Form } from './semantics/codings.ts';
 import { evaluate, type Precondition } from './semantics/validators.ts';
 
@@ -93,7 +93,7 @@ export class MemoryHits {
       bytes,
       size: replica.size,
       source: hitOn(stored),
-      waited: arrival && heldFor('processor', arrival, startedAt).waited,
+      waited: arrival && waitedSince(arrival, startedAt),
     });
     return response;
   }

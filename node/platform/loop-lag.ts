@@ -11,8 +11,8 @@ const TICK_MS = 10;
 export interface LoopLag {
   /** Measures until the returned function is called. Call that once. */
   watch(): () => void;
-  /** Returns how long an event that is handled `now`, monotonic ms, may have been ready. It may miss a stall unless it is watched. */
-  lagMs(now: number): number;
+  /** Returns how long an event that is handled now may have been ready, ms. It may miss a stall unless it is watched. */
+  lagMs(): number;
 }
 
 /** Measures the event loop of the calling thread. It has no timer while nothing is watched. */
@@ -29,11 +29,11 @@ export class LoopLagMonitor implements LoopLag {
     return this.#unwatch;
   }
 
-  lagMs(now: number): number {
+  lagMs(): number {
     const { lateMs, idleMs } = this.#last;
     // Timers run before sockets are read, so the events of a long turn follow its late tick, unless the loop has slept since.
     const earlierMs = lateMs > 0 && performance.nodeTiming.idleTime === idleMs ? lateMs : 0;
-    return earlierMs + Math.max(0, now - this.#dueAt);
+    return earlierMs + Math.max(0, performance.now() - this.#dueAt);
   }
 
   readonly #unwatch = (): void => {

@@ -80,8 +80,11 @@ const notice = variants('kind', {
     /** The purges that the parent had applied when the request arrived. Undefined if no byte is older than the request. */
     fence: orUndefined(fenceSchema),
   },
+  /** Precedes the head: the part of the parent's time that it has only passed on, real ms. See `WAITS`. */
+  waited: { tag: v.literal('waited'), connection: uint(), origin: uint(), collapsed: uint() },
 });
 type Notice = Value<typeof notice>;
+export type ParentWaits = Omit<Extract<Notice, { kind: 'waited' }>, 'kind' | 'tag'>;
 export type ParentHead = Extract<Notice, { kind: 'head' }>;
 
 /** What a parent sends before its reply. A piece without bytes is a heartbeat. */
@@ -126,14 +129,17 @@ export const LINKING_PROTOCOL = {
   request: messageCodec('child call', childCall),
 };
 
+/** The version from which a child accepts the notice `waited`. */
+export const TIMING_PROTOCOL = { ...LINKING_PROTOCOL, id: '/presage/shield/5' };
+
 /**
  * Streams the response to a miss from the cache of a parent. Like the site's setting, it is named `shield`. A child
  * cannot confirm such a response, so all versions of this protocol and of `ORIGIN_TIME_PROTOCOL` are replaced with each
  * `SHARING_RULES`.
  */
 export const PARENT_PROTOCOL = streamProtocol<ChildCall, ParentEnd>({
-  ...LINKING_PROTOCOL,
-  older: [PARENT_PROTOCOL_3],
+  ...TIMING_PROTOCOL,
+  older: [LINKING_PROTOCOL, PARENT_PROTOCOL_3],
 });
 
 /** The least time to the first byte of a site's origin, ms: that of a PoP, and that of all PoPs in its place. */

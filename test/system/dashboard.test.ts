@@ -199,6 +199,11 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     if (IS_LONG) await expectAccessible(page);
   });
 
+  it('shows what the clients of a site have waited for at all PoPs', async () => {
+    await openView(page, '#/site/main');
+    await shows('section', /What clients waited for.*in the last hour.*origin.*%.*presage advise/s);
+  });
+
   it('offers no action to the token that only reads, and refuses one', async () => {
     await page.goto(await dashboardLink(cluster.pops[0]!.dataDir, true));
     await button('Purge…').waitFor({ state: 'hidden' });

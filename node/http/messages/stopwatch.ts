@@ -1,4 +1,10 @@
-import { WAIT_NAMES, type Waited, type WaitName } from '../../../protocol/admin/monitoring/waited.ts';
+import {
+  addWaited,
+  entriesOf,
+  WAIT_NAMES,
+  type Waited,
+  type WaitName,
+} from '../../../protocol/admin/monitoring/waited.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import type { LoopLag } from '../../platform/loop-lag.ts';
@@ -33,6 +39,10 @@ export function heldFor(name: WaitName, { at, waited }: Arrival, now: number): A
   const unnamedMs = Object.values(waited).reduce((rest, ms) => rest - ms, now - at);
   return { at, waited: { ...waited, [name]: (waited[name] ?? 0) + Math.max(0, unnamedMs) } };
 }
+
+/** Like `Stopwatch.read`, for a request that is answered `now`, monotonic ms, as soon as it is taken up. */
+export const waitedSince = (arrival: Arrival, now: number): Waited | undefined =>
+  now - arrival.at < PROMPT_MS ? undefined : heldFor('processor', arrival, now).waited;
 
 /** Returns the Unix ms of a time on the monotonic clock. */
 export const unixTimeOf = (clock: Pick<Clock, 'now' | 'monotonic'>, at: number): number =>
@@ -70,26 +80,35 @@ export class Stopwatch {
   /** Opens a wait, and returns the function that ends it. Call that once. A guess counts only while nothing else is open. */
   begin(name: WaitName, isGuess = false): () => void {
     const rank = WAIT_NAMES.indexOf(name) + (isGuess ? WAIT_NAMES.length : 0);
-    this.#charge();
+    this.charge();
     this.#open.push(rank);
     if (!this.#isStopped) this.#unwatch ??= this.#deps.loop.watch();
     return () => {
-      this.#charge();
+      this.charge();
       this.#open.splice(this.#open.indexOf(rank), 1);
       if (this.#open.length === 0) this.#release();
     };
   }
 
+  /** Moves time that was charged to `name` to the causes that another PoP reports, as far as there is any. */
+  explain(name: WaitName, causes: Waited): void {
+    this.charge();
+    for (const [cause, reportedMs] of entriesOf(causes)) {
+      const ms = Math.min(reportedMs, this.#waited[name] ?? 0);
+      if (ms > 0) addWaited(this.#waited, { [name]: -ms, [cause]: ms });
+    }
+  }
+
   /** Charges nothing from now on. An endless stream is not slow, however long it lasts. */
   stop(): void {
-    this.#charge();
+    this.charge();
     this.#isStopped = true;
     this.#release();
   }
 
   /** Returns the waits so far, or `undefined` if there was none worth reporting. */
   read(): Waited | undefined {
-    this.#charge();
+    this.charge();
     return this.#chargedUntil - this.startedAt < PROMPT_MS ? undefined : { ...this.#waited };
   }
 
@@ -103,12 +122,13 @@ export class Stopwatch {
     this.#unwatch = undefined;
   }
 
-  #charge(): void {
+  /** Charges the time since the last call. Only the latest delay of the event loop is known, so call it at each step of a wait. */
+  charge(): void {
     if (this.#isStopped) return;
     const { clock, loop } = this.#deps;
     const now = clock.monotonic();
     const ms = now - this.#chargedUntil;
-    const lateMs = Math.min(ms, loop.lagMs(now));
+    const lateMs = Math.min(ms, loop.lagMs());
     const name = WAIT_NAMES[Math.min(...this.#open) % WAIT_NAMES.length] ?? 'other';
     const waited = this.#waited;
     if (lateMs > 0) waited.processor = (waited.processor ?? 0) + lateMs;

@@ -198,6 +198,7 @@ export class ServerConnections {
       signIn: request.signIn,
       headersTimeout: this.#timeoutOf(request),
       attendance: request.attendance,
+      stopwatch: request.stopwatch,
       isForStore: request.fills !== undefined,
       onInfo: request.interim && forwardInterim(request.interim, request.body !== undefined),
     };

@@ -99,8 +99,19 @@ export class Redirects {
 
 /** Addresses a request to a URL that the origin has named, without credentials and without headers. */
 export function elsewhere(attempt: Attempt, url: URL): Attempt {
-  const { site, method, clientHost, network, signal, queued, attendance, isDispensable, server, settings } =
-    attempt;
+  const {
+    site,
+    method,
+    clientHost,
+    network,
+    signal,
+    stopwatch,
+    queued,
+    attendance,
+    isDispensable,
+    server,
+    settings,
+  } = attempt;
   const isListed = followsTo(settings.follow, url) === 'listed';
   const ca = isListed ? server.tls?.ca : undefined;
   return {
@@ -117,6 +128,7 @@ export function elsewhere(attempt: Attempt, url: URL): Attempt {
     network,
     signal,
     queued,
+    stopwatch,
     attendance,
     isDispensable,
   };

@@ -329,6 +329,7 @@ export const wireTargets: readonly Target[] = [
         fence: new Map([[one.pop, 1]]),
       }),
       PARENT_NOTICE.encode({ kind: 'sources', pops: [one.pop] }),
+      PARENT_NOTICE.encode({ kind: 'waited', connection: 0, origin: 300, collapsed: 0 }),
     ],
     run: roundTrip(PARENT_NOTICE.decode, PARENT_NOTICE.encode),
   },

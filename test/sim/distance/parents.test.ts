@@ -35,6 +35,19 @@ describe('A parent', () => {
     expect(await cluster.get(`/a/new~${SIZE}`, NEIGHBOR)).toMatchObject([{ source: 'peer', isWhole: true }]);
   });
 
+  it('tells its child how long the origin has taken, which would otherwise look like its own time', async () => {
+    await start();
+    const { responses } = cluster.running(FAR).edge;
+    const before = responses.total();
+    cluster.origin.faultOf = () => ({ delayMs: 2_000 });
+    await cluster.get('/a/late~100', FAR);
+    expect(cluster.origin).toMatchObject({ requests: 1, last: { pop: NEAR } });
+    const { origin, peer } = responses.total();
+    expect(origin - before.origin).toBeGreaterThanOrEqual(2_000);
+    expect(peer - before.peer).toBeGreaterThanOrEqual(OCEAN_MS);
+    expect(peer - before.peer).toBeLessThan(2 * OCEAN_MS);
+  });
+
   it.each([3_000_000, 24_000_000])('streams a body of %i bytes, which nobody has expected', async (size) => {
     await start();
     expect(await cluster.get(`/a/large~${size}`, FAR)).toMatchObject([{ isWhole: true }]);

@@ -49,6 +49,7 @@ function begin(length: number, speaksLinks = true) {
       place: link.places.take('')!,
       pauseMs: 120_000,
       interim: () => undefined,
+      waited: () => undefined,
       reliesOn: () => events.push('sources'),
     });
     const { call, options, reply } = calls.at(-1)!;

@@ -21,6 +21,7 @@ it('A parent keeps the response for a slow listener at a distant child', async (
     hasLink: () => false,
     closed: () => undefined,
     interim: () => undefined,
+    waited: () => undefined,
     reliesOn: () => undefined,
   });
   const atParent = new ChildResponse(

@@ -13,7 +13,7 @@ import {
 } from '../../../platform/terminal.ts';
 import { count, instant, integer, limit, list, nullable, number, text } from '../results/fields.ts';
 import { gaps } from '../results/requests.ts';
-import { notableWaits, waitedMs } from '../results/waited.ts';
+import { notableWaits, waitedMs, waitSpan } from '../results/waited.ts';
 import { method } from './method.ts';
 
 const tally = (description: string) =>
@@ -105,7 +105,7 @@ export const sites = method({
 
   print({ sites: rows, total, unknownHosts, unreachable, lastHour }) {
     const waits = notableWaits(lastHour?.waitedMs).map(
-      ({ name, ms, share }) => `${name} ${span(ms / Math.max(1, lastHour.requests))} (${percent(share)})`,
+      ({ name, ms, share }) => `${name} ${waitSpan(ms / Math.max(1, lastHour.requests))} (${percent(share)})`,
     );
     const failures = rows.flatMap(({ failure }) =>
       failure

@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { CACHE_RESULTS } from '../../../http/cache/source.ts';
-import { bytes, counted, jsonText, printable, span } from '../../../platform/terminal.ts';
+import { bytes, counted, jsonText, printable } from '../../../platform/terminal.ts';
 import { choice, count, instant, integer, limit, list, nullable, number, text } from '../results/fields.ts';
 import {
   gapLines,
@@ -10,7 +10,7 @@ import {
   SCOPE_OPTIONS,
   shownUrlFields,
 } from '../results/requests.ts';
-import { notableWaits, waitedMs } from '../results/waited.ts';
+import { notableWaits, waitedMs, waitSpan } from '../results/waited.ts';
 import { method } from './method.ts';
 
 const params = v.strictObject({
@@ -96,9 +96,9 @@ export const tail = method({
 
 function lineOf(seen: TailResult['requests'][number]): string {
   const time = new Date(seen.at).toISOString().slice(11);
-  const outcome = `${seen.status} ${seen.cache.padEnd(5)} ${span(seen.waitMs).padStart(6)} ${bytes(seen.bytes).padStart(8)}`;
+  const outcome = `${seen.status} ${seen.cache.padEnd(5)} ${waitSpan(seen.waitMs).padStart(6)} ${bytes(seen.bytes).padStart(8)}`;
   const cause = seen.cause === null ? '' : `  (${seen.cause})`;
-  const waits = notableWaits(seen.waitedMs).map(({ name, ms }) => `${name} ${span(ms)}`);
+  const waits = notableWaits(seen.waitedMs).map(({ name, ms }) => `${name} ${waitSpan(ms)}`);
   const waited = waits.length > 0 ? `  [${waits.join(', ')}]` : '';
   const agent = typeof seen.agent === 'string' ? `  ${JSON.stringify(seen.agent)}` : '';
   return printable(

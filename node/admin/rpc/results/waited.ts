@@ -6,6 +6,7 @@ import {
   type Waited,
   type WaitName,
 } from '../../../../protocol/admin/monitoring/waited.ts';
+import { span } from '../../../platform/terminal.ts';
 import { number } from './fields.ts';
 
 /** Share of the whole time below which a wait is left out of a line. */
@@ -18,6 +19,10 @@ const times = Object.fromEntries(WAIT_NAMES.map((name) => [name, timeOf(name)]))
 >;
 
 export const waitedMs = (description: string) => v.pipe(v.object(times), v.description(description));
+
+/** Like `span`, but keeps the tenths of a few seconds, so that the parts of a time add up. */
+export const waitSpan = (ms: number): string =>
+  ms >= 1_000 && ms < 10_000 ? `${(ms / 1_000).toFixed(1)} s` : span(ms);
 
 /** Returns the waits that matter, longest first, each with its ms and its share of all. */
 export function notableWaits(waited: Waited = {}): { name: WaitName; ms: number; share: number }[] {

@@ -1,3 +1,4 @@
+import { shownWaits, type Waited } from '../../../../protocol/admin/monitoring/waited.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
 import { CHUNK_BYTES } from '../../../../protocol/core/ports/blobs.ts';
@@ -67,6 +68,13 @@ export class ChildResponse {
     const unused = { length: undefined, framed: true, sharedForMs: undefined, fence: undefined };
     if (this.#headAt === undefined && status > 101 && areStorable(headers))
       void this.#send({ kind: 'head', status, headers, ...unused });
+  }
+
+  /** Tells the child what this PoP has waited for in its place. Otherwise a slow origin would look like a slow parent. */
+  waited(waited: Waited | undefined): void {
+    const { connection = 0, origin = 0, collapsed = 0 } = shownWaits(waited);
+    if (connection + origin + collapsed > 0)
+      void this.#send({ kind: 'waited', connection, origin, collapsed });
   }
 
   /** Names the sources of a replica, so that audits and revocations reach the child's copy too. */

@@ -14,6 +14,7 @@ import {
   type ParentEnd,
   type ParentHead,
   RESPONSES_MAX,
+  TIMING_PROTOCOL,
 } from '../../../../protocol/replication/parent-messages.ts';
 import { isNeverCached } from '../../../../protocol/sites/actions.ts';
 import type { Audience } from '../../../../protocol/sites/audience.ts';
@@ -29,6 +30,7 @@ import type { Reply } from '../../cache/reply.ts';
 import { narrowed } from '../../delivery/narrowing.ts';
 import { resolvedKey } from '../../fills/requests.ts';
 import { bodiless, type RequestHead } from '../../messages/messages.ts';
+import { Stopwatch } from '../../messages/stopwatch.ts';
 import { firstOf, withoutFields } from '../../semantics/fields.ts';
 import { ADDRESS_FIELD, type Harmless, harmlessHeaders } from '../../semantics/request-fields.ts';
 import { FACTS } from '../../semantics/variants.ts';
@@ -95,7 +97,7 @@ export class Children {
     signal: AbortSignal,
     send: SendPart,
   ): Promise<ParentEnd> {
-    const { context, quotas, region, transfers, tracer = NO_TRACER } = this.#deps;
+    const { context, quotas, region, streams, transfers, tracer = NO_TRACER } = this.#deps;
     const name = `${from} ${id}`;
     const offerLink = (response: ChildResponse | undefined) => {
       const sender = link !== undefined && transfers.bodies?.senderOf(from, link, id);
@@ -111,7 +113,8 @@ export class Children {
     const admitted = this.#admit(from, request);
     // Exempt the request from quotas, because the child has applied those of its client.
     const client = { address: '', region, prefixHash: from, isFront: false, isExempt: true };
-    const permit = quotas.admit(client);
+    const stopwatch = streams.speaks(from, TIMING_PROTOCOL) ? new Stopwatch(context.deps) : undefined;
+    const permit = quotas.admit(client, 'read', false, stopwatch);
     // Without memory, refuse at once: the child has other sources, and need not wait for this one.
     if (permit.turn) {
       permit.release();
@@ -185,16 +188,24 @@ export class Children {
 
   async #serve(from: PopId, exchange: Exchange, response: ChildResponse): Promise<ParentEnd> {
     const { context, replyToChild, replaced } = this.#deps;
-    const { request, resolved } = exchange;
+    const { request, resolved, permit } = exchange;
+    const report = () => {
+      permit.stopwatch?.stop();
+      response.waited(permit.stopwatch?.read());
+    };
     const arrival = context.deps.index.begin(resolved.key, resolved.key16, resolved.site.id);
     for (let chosen = await replyToChild(exchange); ; ) {
       const { kind, error, stored } = chosen.source;
+      if (error || kind === 'stale') report();
       if (error) throw new PresageError(error);
       // Report the failure instead of a stale response. The child decides what to serve while the origin fails.
       if (kind === 'stale') throw new PresageError('ORIGIN_UNREACHABLE');
       if (stored) response.reliesOn(stored.replica);
       const reply = narrowed(chosen, request, context.deps.clock.now());
-      const head = () => this.#headOf(reply, exchange, arrival, [from, ...response.sources]);
+      const head = () => {
+        report();
+        return this.#headOf(reply, exchange, arrival, [from, ...response.sources]);
+      };
       const sent = await response.deliver(reply, head);
       if (!('failure' in sent)) {
         reply.ended?.(sent);

@@ -158,7 +158,7 @@ export class ParentClient {
     link: ParentLink,
     place: SlotClaim,
     file: Resolved,
-    { path, headers, isBackground, stripped, source, signal, interim }: ParentRequest,
+    { path, headers, isBackground, stripped, requester, source, signal, interim }: ParentRequest,
     sources: NamedPop[],
     traceparent: string | undefined,
   ): Promise<Answer> {
@@ -175,6 +175,8 @@ export class ParentClient {
         place,
         pauseMs: (settings.originTimeout ?? 0) + PAUSE_MS,
         interim: (status, fields) => interim?.(status, fields),
+        waited: ({ connection, origin, collapsed }) =>
+          requester.stopwatch?.explain('peer', { connection, origin, collapsed }),
         reliesOn: (pops) => this.#rely(sources, pops, file),
       },
     );

@@ -38,7 +38,7 @@ export interface ParentLinkDeps extends Pick<World, 'clock' | 'random'> {
   readonly watchdog: Pick<PeerWatchdog, 'skips' | 'replied' | 'fellSilent' | 'replyMs'>;
 }
 
-export interface ResponseOptions extends Pick<ResponseLink, 'interim' | 'reliesOn'> {
+export interface ResponseOptions extends Pick<ResponseLink, 'interim' | 'reliesOn' | 'waited'> {
   /** From `ParentLink.places`. It is released when the response ends. */
   readonly place: Pick<SlotClaim, 'release'>;
   /** Longest wait for the head or for more of the body, real ms. */

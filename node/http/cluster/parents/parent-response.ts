@@ -8,6 +8,7 @@ import {
   type ParentEnd,
   type ParentHead,
   type ParentPart,
+  type ParentWaits,
 } from '../../../../protocol/replication/parent-messages.ts';
 import { decompress } from '../../../platform/compression.ts';
 import type { Fields } from '../../semantics/fields.ts';
@@ -30,6 +31,7 @@ export interface ResponseLink {
   /** Called once, when the parent will send nothing more. */
   closed(): void;
   interim(status: number, headers: Fields): void;
+  waited(waits: ParentWaits): void;
   /** Throws unless the site allows these PoPs. */
   reliesOn(pops: readonly PopId[]): void;
 }
@@ -109,6 +111,7 @@ export class ParentResponse {
       if (this.#reply !== undefined) this.ended(this.#reply);
     } else if (part.kind === 'link') this.#moveTo(part.link);
     else if (part.kind === 'sources') return void this.#link.reliesOn(part.pops);
+    else if (part.kind === 'waited') return void this.#link.waited(part);
     else if (this.#head) throw new PresageError('WIRE_SCHEMA', 'the parent has sent a second head');
     else if (part.status >= 200) this.#head = part;
     else if (this.progress < INTERIM_MAX) this.#link.interim(part.status, part.headers);

@@ -101,6 +101,8 @@ export class OriginConnection implements ResponseSink {
     call.connection = this;
     socket.ref().write(head, 'latin1');
     call.request.attendance?.sent();
+    // A busy thread has also been late for the new connection, which is not the origin's fault.
+    call.request.stopwatch?.charge();
     if (!body) return;
     let isWriting = true;
     const stop = writeBody(socket, body, length, {

@@ -6,6 +6,7 @@ import { Gatherer } from '../../messages/gatherer.ts';
 import { SAFE_METHODS } from '../../messages/messages.ts';
 import { WholeBody } from '../../messages/origin-body.ts';
 import type { Attendance, OriginCall, RawResponse, Tunnel } from '../../messages/origin-call.ts';
+import type { Stopwatch } from '../../messages/stopwatch.ts';
 import { forEachLine } from '../../semantics/fields.ts';
 import { PulledBody } from './pulled-body.ts';
 import type { ParsedResponseHead } from './response-head.ts';
@@ -21,6 +22,7 @@ export interface PooledCall extends OriginCall {
   /** Whether the body will probably be written to the store, which recycles its pieces. */
   readonly isForStore?: boolean;
   readonly attendance?: Pick<Attendance, 'sent'> | undefined;
+  readonly stopwatch?: Stopwatch | undefined;
   /** Receives interim responses. */
   readonly onInfo: ((status: number, headers: string[]) => void) | undefined;
 }
