@@ -13,6 +13,7 @@ import { openProxy, proxyOptionsOf } from '../http/origins/proxy-login.ts';
 import { Secrets, secretsDirectory } from '../http/origins/secrets.ts';
 import type { Io } from '../platform/io.ts';
 import type { OutgoingProxy } from '../platform/outgoing-proxy.ts';
+import { folderOutages } from './outages.ts';
 import { ProxyFaults } from './proxy-faults.ts';
 
 /** How long a skipped origin stays a problem without a further failure, real ms. A spare one gets no requests. */
@@ -107,11 +108,16 @@ export function openOrigins(
       }),
     problems(sites, name) {
       const audience = new OwnAudience(name);
-      const routes = sites.filter((site) => audience.allowsSelf(site)).flatMap(routesOf);
+      const own = sites.filter((site) => audience.allowsSelf(site));
+      const routes = own.flatMap(routesOf);
       const lists = routes.flatMap(({ origin, nextAfter404 }) =>
         origin.length > 1 ? origin.slice(Number(nextAfter404 === true)) : [],
       );
-      return [...secrets.problemsOf(routes, config.proxy.secret), ...[...new Set(lists)].flatMap(skipped)];
+      return [
+        ...secrets.problemsOf(routes, config.proxy.secret),
+        ...[...new Set(lists)].flatMap(skipped),
+        ...folderOutages(own, health, world.clock.now()),
+      ];
     },
   };
 }

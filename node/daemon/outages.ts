@@ -1,7 +1,7 @@
 import type { Site } from '../../protocol/cluster/charter/charter.ts';
 import type { SiteId } from '../../protocol/core/ids.ts';
 import { type Problem, problem } from '../../protocol/core/problems.ts';
-import { mainOriginsOf } from '../../protocol/sites/origins.ts';
+import { mainOriginsOf, originsOf, routesOf } from '../../protocol/sites/origins.ts';
 import { OUTAGE_ADVICE } from '../../protocol/sites/outages.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { FinishedRequest, RequestRecorder } from '../http/cache/observation.ts';
@@ -40,6 +40,25 @@ export const hiddenOutages = (
         site,
       ),
     );
+
+/** Names the folders whose origins fail. Their site does not count as down while another of its origins works. */
+export const folderOutages = (
+  sites: readonly Site[],
+  health: Pick<OriginHealth, 'failing'>,
+  now: number,
+): Problem[] =>
+  sites.flatMap((site) =>
+    (site.folders ? routesOf(site) : []).flatMap((route) => {
+      const failing = route.folder && health.failing(originsOf(site, route), 'certainly');
+      if (!failing || now - failing.since < LASTING_MS) return [];
+      return problem(
+        'ORIGIN_DOWN',
+        `the origin of the folder ${route.folder} of ${site.id} fails with ${failing.reason}`,
+        'Check it with `presage doctor`, and do not purge the folder meanwhile.',
+        site.id,
+      );
+    }),
+  );
 
 /** Counts the requests of each site while its origins fail. */
 export class Outages {

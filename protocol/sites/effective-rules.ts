@@ -1,4 +1,3 @@
-import { hash } from 'node:crypto';
 import type { Site } from '../cluster/charter/charter.ts';
 import { NO_ORIGIN } from '../cluster/charter/folder.ts';
 import { LIMIT_NAMES, type LimitName } from '../cluster/charter/limits.ts';
@@ -6,16 +5,15 @@ import { type Rule, SITE_RULE, settingsOf } from '../cluster/charter/rule.ts';
 import {
   SETTING_NAMES,
   SETTINGS,
-  type Setting,
   type SettingName,
   type Settings,
 } from '../cluster/charter/rule-settings.ts';
 import { hasAddress } from '../cluster/charter/variables.ts';
 import { BoundedMap } from '../core/bounded-map.ts';
-import { getOrCreate } from '../core/maps.ts';
 import { hash32 } from '../core/math/rendezvous.ts';
 import { holdsForResponse, type Test, testsOf } from './conditions.ts';
-import { hostedFileAt, linkSettingsOf } from './file-hosts.ts';
+import { configHashOf, rewrittenHashes, withOwnHash } from './config-hash.ts';
+import { hostedFileAt } from './file-hosts.ts';
 import { expansionOf, namesFolder, withoutFolder } from './folders.ts';
 import {
   capturesOf,
@@ -49,8 +47,6 @@ import { candidateOf, isShadowKey } from './shadow-rules.ts';
 const COMBINATIONS_MAX = 256;
 /** Number of pairs of status and type for which a combination remembers the result. */
 const RESPONSES_MAX = 32;
-/** Length of a config hash that is not empty, hex digits. */
-export const CONFIG_HASH_LENGTH = 16;
 
 /** The parts of a site that decide its rules. Results are memoized for the object, so it must not change. */
 export type RuledSite = Pick<Site, 'rules' | 'preset' | 'clientAddress' | 'trial' | 'folders'> &
@@ -416,46 +412,6 @@ function limitersIn(matching: readonly CompiledRule[]): CompiledRule[] {
   return rules.slice(0, rules.findLastIndex((rule) => lasts.includes(rule)) + 1);
 }
 
-/** A site that moves to other servers keeps its stored responses. */
-function withoutSiteOrigin(settings: Settings, sources: readonly SettingSource[]): Settings {
-  const isMoved = ({ setting, rule }: SettingSource) =>
-    (setting === 'origin' || setting === 'originHost') && rule.name === SITE_RULE;
-  const moved: string[] = sources.filter(isMoved).map(({ setting }) => setting);
-  return Object.fromEntries(Object.entries(settings).filter(([name]) => !moved.includes(name)));
-}
-
-/** Stored replicas and signatures contain the result, so it must stay the same for the settings of a release. */
-function configHashOf(decided: Decided & Pick<EffectiveRules, 'overruledBy'>): string {
-  const settings = withoutSiteOrigin(decided.settings, decided.sources);
-  const isOverruled = decided.overruledBy !== undefined;
-  const parts = SETTING_NAMES.toSorted().flatMap((name) => {
-    const part =
-      settings[name] === undefined ? undefined : (SETTINGS[name] as Setting).configHash?.(settings[name]);
-    return part === undefined ? [] : [[name, part]];
-  });
-  // Origins that are searched have different files, so their order decides the response.
-  if (settings.nextAfter404 && decided.settings.origin) parts.push(['nextAfter404', decided.settings.origin]);
-  if (settings.folder) parts.push(['folder', settings.folder.path]);
-  return parts.length === 0 && !isOverruled ? '' : digest([isOverruled, parts]);
-}
-
-const digest = (parts: unknown): string => hash('sha256', JSON.stringify(parts)).slice(0, CONFIG_HASH_LENGTH);
-
-const narrowed = new WeakMap<EffectiveRules, Map<string, EffectiveRules>>();
-
-/** Leaves out of the config hash the `fileHosts` and `publicUrl` on which the response for a path does not depend. */
-function withOwnHash(rules: EffectiveRules, originPath: string): EffectiveRules {
-  const { fileHosts, publicUrl, ...others } = rules.settings;
-  if (!fileHosts && !publicUrl) return rules;
-  const { own, former } = linkSettingsOf(rules.settings, originPath);
-  const hashOf = (links: Settings) => configHashOf({ ...rules, settings: { ...others, ...links } });
-  const known = getOrCreate(narrowed, rules, () => new Map());
-  return getOrCreate(known, JSON.stringify(own), () => {
-    const formerHashes = [...new Set(former.map(hashOf))];
-    return { ...rules, configHash: hashOf(own), formerHashes };
-  });
-}
-
 /** Returns a template with the texts that the stars of a rule's `path` match. */
 export const filledIn = (template: string, rule: CompiledRule, path: string): string =>
   withCaptures(template, capturesOf(rule.path?.wanted ?? [], path, rule.written.ignoreCase));
@@ -466,12 +422,5 @@ function withRewrite(effectiveRules: EffectiveRules, path: string): EffectiveRul
   // A star can take part of a segment: `/img*` turns `/img../secret` into `/files/../secret`.
   if (/\/\.\.?(?:[/;]|$)/.test(comparablePath(rewritten)))
     return { ...effectiveRules, responders: [{ ...rule, settings: { respond: 400 } }] };
-  const { configHash, formerHashes } = withOwnHash(effectiveRules, rewritten);
-  const withPath = (inner: string) => digest([inner, rewritten]);
-  return {
-    ...effectiveRules,
-    rewritten,
-    configHash: withPath(configHash),
-    formerHashes: formerHashes.map(withPath),
-  };
+  return { ...effectiveRules, rewritten, ...rewrittenHashes(effectiveRules, rewritten) };
 }

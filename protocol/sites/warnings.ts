@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import type { Site } from '../cluster/charter/charter.ts';
 import { COUNTRY_POSITIONS } from '../cluster/charter/countries.ts';
+import { NO_ORIGIN } from '../cluster/charter/folder.ts';
 import { OWN_HOST, originHost, origins } from '../cluster/charter/origin-settings.ts';
 import { CONDITIONS, NO_COUNTRY, type Rule, SITE_RULE } from '../cluster/charter/rule.ts';
 import { SETTING_NAMES, SETTINGS } from '../cluster/charter/rule-settings.ts';
@@ -114,8 +115,10 @@ function* ofFields(site: CheckedSite): Iterable<string> {
     : 'origin is no base URL such as "https://origin.example.net:8443". It may have no blanks, query or credentials, which belong in `originAuth`, and its port must be below 65536.';
 }
 
-/** Finds what names a folder, but has its effect only on the folder itself. */
-function* ofFolders({ folders = [], rules = [], watch = [] }: CheckedSite): Iterable<string> {
+/** Finds the keys of a site that do something else in its folders than they seem to. */
+function* ofFolders({ origin, folders = [], rules = [], watch = [] }: CheckedSite): Iterable<string> {
+  if (origin !== NO_ORIGIN && folders.length > 0 && rules.some((rule) => rule.authorize && !rule.path))
+    yield 'in a folder, `authorize` asks the origin of that folder, and sends it the passwords of clients. If only the origin of the site knows them, move `authorize` into a rule whose `path` leaves the folders out.';
   const ofOrigins = rules.flatMap((rule) => {
     const key = rule.origin
       ? undefined

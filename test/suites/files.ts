@@ -25,6 +25,7 @@ export const RELEASE_ONLY = [
     // Their programs need `.ci/install --long`.
     'completion',
     'real/file-hosts',
+    'real/folders',
     'real/zchunk',
     // CI has no time for these.
     'churn',

@@ -22,7 +22,7 @@ import type { CatalogueWrite } from '../../../protocol/replication/catalogue/cha
 import type { Version } from '../../../protocol/replication/catalogue/versions.ts';
 import { packedHeaders } from '../../../protocol/replication/client-headers.ts';
 import { SOURCES_MAX, signatureSchema } from '../../../protocol/replication/provenance/signature.ts';
-import { CONFIG_HASH_LENGTH } from '../../../protocol/sites/effective-rules.ts';
+import { CONFIG_HASH_LENGTH } from '../../../protocol/sites/config-hash.ts';
 
 const MAX_FENCE = 4_096;
 

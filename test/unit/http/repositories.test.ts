@@ -14,6 +14,12 @@ describe('The index of a repository', () => {
     expect((await readRepository(path, text)).join(' ')).toBe(expected);
   });
 
+  it('for pip may have any base', async () => {
+    const page = `<html><a href="/whl/cpu/a-1-py3-none-any.whl#sha256=${HEX}">a</a></html>`;
+    expect(await readRepository('/whl/cpu/a/', page)).toEqual(['/whl/cpu/a-1-py3-none-any.whl']);
+    await expect(readRepository('/whl/cpu/', '<html><a href="a/">a</a></html>')).rejects.toThrow();
+  });
+
   it('for conda has packages below `v3`, as in CEP 48', async () => {
     const v3 = { 'tar.bz2': { 'a-1-0': { name: 'a' } }, conda: { 'b-3.0.0-0': { name: 'b' } } };
     expect(await readRepository('/repodata.json', JSON.stringify({ v3 }))).toEqual([

@@ -8,6 +8,7 @@ import { charterFromTable, charterFromToml } from '../../../node/cluster/charter
 import { presetProblems } from '../../../node/cluster/outdated-presets.ts';
 import { presetNames } from '../../../node/cluster/presets.ts';
 import { standaloneGenesis } from '../../../node/cluster/standalone.ts';
+import { folderOutages } from '../../../node/daemon/outages.ts';
 import { canarySites } from '../../../protocol/admin/canary/canary-sites.ts';
 import { prefetchesFromOrigin, type Site } from '../../../protocol/cluster/charter/charter.ts';
 import { draftOf, encodeCharter, openDraft } from '../../../protocol/cluster/charter/document.ts';
@@ -267,6 +268,7 @@ describe('A folder', () => {
       'folder /crates/: with nextAfter404',
     ],
     [{ folders: [PYPI], authorize: 'origin' }, 'folder /pypi/: fileHosts has no effect, because `authorize`'],
+    [{ folders: [DEBIAN], origin: 'http://www', authorize: 'origin' }, 'asks the origin of that folder'],
     [{ folders: [DEBIAN], watch: ['/debian/dists/*/InRelease'] }, 'as "/dists/*/InRelease"'],
     [
       { folders: [DEBIAN], rules: [{ path: ['/debian/*'], originHost: 'a' }] },
@@ -301,6 +303,18 @@ describe('A folder', () => {
     const { toml } = sourceOf(opened);
     expect(toml).not.toContain('invalid');
     expect(charterFromToml(toml, 'test', genesis, privateKey).sites).toEqual(charter.sites);
+  });
+
+  it('is named by `status` while its origin fails, although another works', () => {
+    const health = {
+      failing: ([first]: readonly string[]) =>
+        first === PYPI.origin ? { since: 0, reason: '503' } : undefined,
+    };
+    const problemsAt = (now: number) => folderOutages([siteOf({ folders: [DEBIAN, PYPI] })], health, now);
+    expect(problemsAt(1_000)).toEqual([]);
+    expect(problemsAt(60_000)).toMatchObject([
+      { what: 'the origin of the folder /pypi/ of mirror fails with 503' },
+    ]);
   });
 
   it('is named by `explain`, by `apply`, and with an outdated preset', () => {

@@ -184,6 +184,7 @@ describe('Watched indexes', () => {
     ['maven', '/repo.example.net/a.b/maven-metadata.xml', '/repo.example.net/a.b/1.0/a.b-1.0.jar'],
     ['npm', '/npm.example.net/a.js', '/npm.example.net/a.js/-/a.js-1.0.0.tgz'],
     ['oci', '/v2/hub.example.net/a/manifests/1.0', '/v2/hub.example.net/a/blobs/sha256:1'],
+    ['pypi', '/whl/cpu/torch/', '/simple/'],
     ['pypi', '/pypi.example.net/simple/a.b/', '/pypi.example.net/packages/a.b-1.0.tar.gz'],
     ['rpm', '/9.4/os/repodata/repomd.xml', '/9.4/os/Packages/a-1.0.rpm'],
   ])('of %s are %s', (preset, watched, others) => {

@@ -24,6 +24,6 @@ export interface Program<
   scenario(run: Run, origin: Origin): Promise<void>;
 }
 
-export const program = <Built, Origin extends { readonly port: number }>(
-  definition: Program<Built, Origin>,
-): Program => definition;
+export const program = <Built, Origin extends { readonly port: number }, Further>(
+  definition: Program<Built, Origin> & Further,
+): Program<Built, Origin> & Further => definition;

@@ -50,6 +50,7 @@ interface Repository extends Pick<Program, 'name' | 'needs' | 'long' | 'preset' 
 export const repository = ({ add, directives, download, needs, ...rest }: Repository) =>
   program({
     ...rest,
+    download,
     needs: ['nginx', ...needs],
     async build(stage) {
       const folders: string[] = [];
