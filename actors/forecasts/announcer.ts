@@ -7,6 +7,7 @@ import {
   ANNOUNCEMENT_TOPIC,
   ANNOUNCEMENTS_MAX,
   type Announcement,
+  schemesOf,
 } from '../../protocol/demand/announcement.ts';
 import type { AnnouncedFile } from '../../protocol/placement/replica-utility.ts';
 import { ANNOUNCED_S } from '../../protocol/placement/utility.ts';
@@ -109,13 +110,16 @@ class Announcer implements Behavior<Message> {
   }
 
   async #announce(announced: OwnAnnouncement, reply: ActorReply<void>): Promise<void> {
-    const { announcement, name } = announced;
-    const others = this.#own.filter(({ key16 }) => key16 !== announcement.key16);
+    const { name, announcement: stated } = announced;
+    const others = this.#own.filter(({ key16 }) => key16 !== stated.key16);
+    // A second announcement replaces the first, but its URL may be another one for the operator.
+    const schemes = schemesOf([...this.#own.filter(({ key16 }) => key16 === stated.key16), stated]);
+    const announcement = { ...stated, schemes };
     if (others.length >= ANNOUNCEMENTS_MAX) {
       reply.fail(new PresageError('MAILBOX_FULL', `${ANNOUNCEMENTS_MAX} announcements are open already`));
       return;
     }
-    await this.#deps.table.put(announcement.key16, announced, { sync: true });
+    await this.#deps.table.put(announcement.key16, { announcement, name }, { sync: true });
     this.#deps.names.learn(announcement.key16, name);
     this.#announcements.set(this.#deps.self, [...others, announcement]);
     reply.ok();
@@ -153,9 +157,11 @@ class Announcer implements Behavior<Message> {
       [...this.#announcements].flatMap(([reporter, list]) =>
         list
           .filter(({ at }) => now >= at - LEAD_MS)
-          .flatMap(({ key16, at, expect, region }) => {
+          .flatMap(({ key16, at, expect, region, schemes }) => {
             const pops = popsFor(region);
-            return pops > 0 ? [{ key16, reporter, size: 0, requests: expect / pops, start: at }] : [];
+            return pops > 0
+              ? [{ key16, reporter, size: 0, requests: expect / pops, start: at, schemes }]
+              : [];
           }),
       ),
     );

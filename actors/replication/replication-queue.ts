@@ -52,7 +52,7 @@ const ACTIVE_SMALL_MAX = 256;
 const WAITING_MAX = 20_000;
 /** Time after which a failed replication may be tried again, real ms. */
 const RETRY_MS = 30_000;
-/** Retry delay for an uncacheable response, real ms. Cacheability rarely changes. */
+/** Retry delay for an uncacheable response, real ms. That rarely changes, but an announced file may yet be published. */
 const RETRY_NOT_STORABLE_MS = 3_600_000;
 const RESULTS_MAX = 20_000;
 
@@ -66,7 +66,7 @@ export class ReplicationQueue {
   /** The fetches in progress use it without a message, because they must outlive a restart of the replicator. */
   readonly #bandwidth: Bandwidth;
   readonly #waiting = new Map<Key16, ReplicationRequest>();
-  readonly #retryAt = new BoundedMap<Key16, number>(RESULTS_MAX);
+  readonly #failedAt = new BoundedMap<Key16, number>(RESULTS_MAX);
   readonly #results = new BoundedMap<Key16, ReplicationResult>(RESULTS_MAX);
   readonly #limit: Limit;
   #active = 0;
@@ -90,15 +90,17 @@ export class ReplicationQueue {
   }
 
   /** Whether a replication of the resource failed too recently to try again. */
-  isBackingOff(key16: Key16): boolean {
-    return (this.#retryAt.get(key16) ?? 0) > this.#deps.clock.monotonic();
+  isBackingOff({ key16, kind }: Pick<ReplicationRequest, 'key16' | 'kind'>): boolean {
+    const isLasting = this.resultOf(key16) === 'not-storable' && kind !== 'announcement';
+    const failedAt = this.#failedAt.get(key16) ?? Number.NEGATIVE_INFINITY;
+    return this.#deps.clock.monotonic() < failedAt + (isLasting ? RETRY_NOT_STORABLE_MS : RETRY_MS);
   }
 
   add(requests: readonly ReplicationRequest[]): void {
     for (const request of requests) {
       // Skip the backoff if the last attempt lacked the URL, because a request sequence (`trails`) carries it.
       const isNamedNow = request.kind === 'trails' && this.resultOf(request.key16) === 'name-unknown';
-      const isTooEarly = !isNamedNow && this.isBackingOff(request.key16);
+      const isTooEarly = !isNamedNow && this.isBackingOff(request);
       const isFull = this.#waiting.size >= WAITING_MAX;
       if (isFull) this.#limit.reject();
       if (isTooEarly || isFull) this.#deps.finished(request, undefined);
@@ -172,8 +174,7 @@ export class ReplicationQueue {
     metrics.count('mirror_outcomes_total', { outcome, source });
     finished(request, typeof copied === 'string' ? undefined : copied);
     if (outcome === 'mirrored' || outcome === 'left-to-client') return outcome;
-    const retryMs = outcome === 'not-storable' ? RETRY_NOT_STORABLE_MS : RETRY_MS;
-    this.#retryAt.set(key16, clock.monotonic() + retryMs);
+    this.#failedAt.set(key16, clock.monotonic());
     events.emit('mirror-failed', { key16, outcome, source });
     return outcome;
   }

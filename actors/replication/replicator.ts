@@ -258,11 +258,7 @@ class Replicator implements Behavior<Message> {
 
   #orderPart(part: Part): ReplicationRequest[] {
     const { utility, demand, isStored } = this.#deps;
-    if (
-      isStored(part.key16, part.kind) ||
-      utility.isOrdered(part.key16) ||
-      this.#queue.isBackingOff(part.key16)
-    )
+    if (isStored(part.key16, part.kind) || utility.isOrdered(part.key16) || this.#queue.isBackingOff(part))
       return [];
     // Do not charge the parts of a replicated page, which have their own pace. They would use up the budget of the
     // parts that clients wait for.

@@ -130,6 +130,8 @@ export interface ReplicationOptions {
   readonly bytes?: number;
   /** See `Part.fields`. */
   readonly fields?: Replica['headers'] | undefined;
+  /** Default: the scheme of the announcement, or else that of most clients. */
+  readonly isHttps?: boolean;
   /** The headers to repeat. Default: the usual ones of the site's clients. */
   readonly clientHeaders?: Replica['clientHeaders'];
   /** The variant to fetch, in place of `fields`. */

@@ -146,6 +146,7 @@ export function createEdge(
       index.catalogue.kept.ownersOf(variantId(key16, variantHash(variant))).length > 0,
     hasSlices: (head, bytes) =>
       index.catalogue.storedSlices(index.catalogue.describe(head), bytes).every(Boolean),
+    extentMax: () => index.catalogue.utility.extentMax,
     fetchingAhead: (key16, done) => pop.gains.fetching(key16, done),
     prefetch: (parts) => void pop.actors().replicator.tell({ type: 'parts', parts }),
     watch: (requested, served) => indexUses.served(requested, served),

@@ -126,6 +126,7 @@ export interface Pop extends PopBase {
   readonly actors: Actors;
   readonly zones: ZoneList;
   readonly hold: WarmingHold;
+  readonly starts: Pick<AnnouncedStarts, 'problems'>;
   readonly edge: Edge;
   readonly served: ServedSites;
   readonly fronts: ClusterFronts;
@@ -312,6 +313,11 @@ export async function startPop(
     premieres: edge.premieres,
     names,
     log,
+    clock,
+    demand: world.demand,
+    isWanted: (key16) =>
+      store.replicas.catalogue.has(key16) ||
+      (store.utility.isOrdered(key16) && names.get(key16) !== undefined),
     pace: releasing.pace,
     preloaded: releasing.premieres,
   });
@@ -364,6 +370,7 @@ export async function startPop(
     zones,
     actors,
     hold,
+    starts,
     served: new ServedSites({ ...base, clockWatch, edge, fronts }, world),
     entrances,
     table,

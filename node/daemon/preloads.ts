@@ -65,9 +65,6 @@ export function wirePreloads(
     ...parts,
     audience: pop.audience,
     filesMax: config.storage.objects,
-    // The certificates of the other PoPs do not say whether they have TLS, so this one stands for all.
-    servesHttps: () =>
-      config.http.trusted.length > 0 || edge.listeners.plan.listeners.some(({ secure }) => secure),
   });
   let own = (): OwnPreload[] => [];
   return {
@@ -97,7 +94,7 @@ async function premieresOf(
     const start = demand.at(preload.at ?? 0);
     // The preload itself keeps longer lifetimes fresh.
     if (!site || report.expiring === 0 || Math.abs(start - demand.now()) > LEAD_MS) continue;
-    for (const { key } of (await tables.pages.get(pageKey(preload, 0))) ?? [])
+    for (const { key, isHttps } of (await tables.pages.get(pageKey(preload, 0))) ?? [])
       if (isPlaylist(key))
         files.push({
           key16: key16Of(key, site.secret),
@@ -105,6 +102,7 @@ async function premieresOf(
           reporter: preload.issuer,
           requests: 0,
           start,
+          schemes: [isHttps ? 'https' : 'http'],
         });
   }
   return files;

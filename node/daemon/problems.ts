@@ -49,6 +49,7 @@ export interface Examined
     | 'releases'
     | 'routing'
     | 'sites'
+    | 'starts'
     | 'store'
     | 'waits'
     | 'zones'
@@ -90,6 +91,7 @@ export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Prob
     ...memberProblems(pop),
     ...siteProblems(pop),
     ...preloadProblems(pop),
+    ...pop.starts.problems(),
     ...checkProblems(pop.sites.all, pop.edge.checks.ledger.report(pop.clock.monotonic())),
     ...presetProblems(pop.operator.charters.current().sites),
     ...auditProblems(auditsOf(pop.store)),

@@ -115,10 +115,19 @@ export class Edge {
     const prefetcher = new Prefetcher(context, resolver, refresher, fills);
     this.fills = fills;
     this.refresher = refresher;
-    this.#ahead = { prefetcher, refresher, scheme: new UsualScheme(), pulls: fills.manifests.budget };
+    const scheme = new UsualScheme(
+      () => options.trusted.length > 0 || this.listeners.plan.listeners.some(({ secure }) => secure),
+    );
+    this.#ahead = { prefetcher, refresher, scheme, pulls: fills.manifests.budget };
     this.replication = new ReplicaFills(context, { ...this.#ahead, lookup, fills });
-    this.listedFiles = new ListedFiles(context, { lookup, fills, scheme: this.#ahead.scheme });
-    this.premieres = new Premieres(context, { fills, refresher, replication: this.replication });
+    this.listedFiles = new ListedFiles(context, { lookup, fills, scheme });
+    this.premieres = new Premieres(context, {
+      fills,
+      lookup,
+      refresher,
+      scheme,
+      replication: this.replication,
+    });
     const encodings = new Encodings(deps);
     const encoded: FindEncoded = (replica, form) => encodings.get(replica, form);
     fills.onStored = ({ resolved, lines, isForChild }, replica) => {

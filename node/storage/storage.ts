@@ -11,6 +11,7 @@ import { META } from '../../actors/services/storage/meta.ts';
 import { ReplicaStore, type ReplicaStoreOptions } from '../../actors/services/storage/replicas.ts';
 import type { AccuracyTally } from '../../forecasting/demand/accuracy.ts';
 import { SAVED_NETWORK, type SavedNetwork } from '../../forecasting/training/trainer.ts';
+import { attempt } from '../../protocol/core/attempt.ts';
 import { BlobTable } from '../../protocol/core/blob-table.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { HybridClock } from '../../protocol/core/hybrid-clock.ts';
@@ -21,7 +22,7 @@ import type { Disk } from '../../protocol/core/ports/disk.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { record } from '../../protocol/core/wire/fields.ts';
 import { regionId } from '../../protocol/core/wire/schemas.ts';
-import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
+import { ANNOUNCEMENT_TOPIC, ANNOUNCEMENT_TOPIC_1 } from '../../protocol/demand/announcement.ts';
 import { LISTING } from '../../protocol/demand/publication.ts';
 import type { Estimates, ReplicaUtility } from '../../protocol/placement/replica-utility.ts';
 import type { SitePolicy } from '../../protocol/placement/tracked-resources.ts';
@@ -93,7 +94,8 @@ export const ANNOUNCEMENTS: TableSpec<OwnAnnouncement> = recordTable(
   v.pipe(
     v.strictTuple([v.instance(Uint8Array), v.string(), v.string(), v.optional(v.number())]),
     v.transform(([bytes, key, site, bandwidth]): OwnAnnouncement => {
-      const [announcement] = ANNOUNCEMENT_TOPIC.message.decode(bytes);
+      const [announcement] =
+        attempt(() => ANNOUNCEMENT_TOPIC.message.decode(bytes)) ?? ANNOUNCEMENT_TOPIC_1.message.decode(bytes);
       if (!announcement) throw new PresageError('STORE_CORRUPT', 'announcements: an empty row');
       return {
         announcement: { ...announcement, bandwidth },
@@ -101,7 +103,6 @@ export const ANNOUNCEMENTS: TableSpec<OwnAnnouncement> = recordTable(
       };
     }),
   ),
-  // Earlier releases read the rows without a bandwidth, and drop the others.
   ({ announcement, name }) => [
     ANNOUNCEMENT_TOPIC.message.encode([announcement]),
     name.key,

@@ -176,6 +176,12 @@ const KINDS = {
     subject: 'preload',
     effect: 'The first clients of these files wait for the origin, or get its error.',
   },
+  ANNOUNCEMENT_LATE: {
+    meaning:
+      'An announced file, or the start of its film, is not ready two minutes before its start, or later.',
+    subject: 'start',
+    effect: 'Its first clients wait for the origin, or get its error.',
+  },
   LITTLE_STORED: { meaning: 'Most requests for a site wait for the origin.', subject: 'site' },
   CERTIFICATE_ORDER_FAILED: {
     meaning: 'An automatic certificate could not be ordered.',

@@ -2,11 +2,14 @@ import * as v from 'valibot';
 import { gossipTopic } from '../core/ports/gossip.ts';
 import { streamProtocol } from '../core/ports/streams.ts';
 import { messageCodec } from '../core/wire/codec.ts';
-import { boxed, orUndefined, record } from '../core/wire/fields.ts';
+import { boxed, optional, orUndefined, record } from '../core/wire/fields.ts';
 import type { Value } from '../core/wire/packing.ts';
-import { firstRows, key16, regionId, uint } from '../core/wire/schemas.ts';
+import { firstRows, indexIn, key16, regionId, rows, uint } from '../core/wire/schemas.ts';
 
-const announcement = record({
+const SCHEMES = ['http', 'https'] as const;
+export type Scheme = (typeof SCHEMES)[number];
+
+const fields = {
   key16,
   /** Demand time at which demand begins, ms. */
   at: uint(),
@@ -14,6 +17,11 @@ const announcement = record({
   expect: uint(0x7fff_ffff),
   /** The region that the demand comes from; undefined for all. */
   region: orUndefined(regionId),
+};
+const announcement = record({
+  ...fields,
+  /** The schemes with which its URL was announced. Without any, each PoP takes that of most of its clients. */
+  schemes: optional(rows(indexIn(SCHEMES), SCHEMES.length)),
 });
 
 /** Future demand that an operator announces, such as that of a product launch or a live event. */
@@ -25,12 +33,25 @@ export interface Announcement extends Value<typeof announcement> {
 /** Maximum number of announcements in one message, and of active ones of one PoP. */
 export const ANNOUNCEMENTS_MAX = 256;
 
-/** Announcements of one PoP's operator. The PoP resends them until their time has passed. */
-export const ANNOUNCEMENT_TOPIC = gossipTopic({
+/** Returns the schemes of several announcements of one resource together. */
+export const schemesOf = (all: readonly Pick<Announcement, 'schemes'>[]): Scheme[] => [
+  ...new Set(all.flatMap(({ schemes = [] }) => schemes)),
+];
+
+/** It has no schemes. */
+export const ANNOUNCEMENT_TOPIC_1 = gossipTopic<readonly Announcement[]>({
   name: 'announcement',
   id: 'announcement/1',
   flood: false,
-  message: messageCodec('announcement', boxed(firstRows(announcement, ANNOUNCEMENTS_MAX), 1)),
+  message: messageCodec('announcement', boxed(firstRows(record(fields), ANNOUNCEMENTS_MAX), 1)),
+});
+
+/** Announcements of one PoP's operator. The PoP resends them until their time has passed. */
+export const ANNOUNCEMENT_TOPIC = gossipTopic({
+  ...ANNOUNCEMENT_TOPIC_1,
+  id: 'announcement/2',
+  message: messageCodec('announcement', boxed(firstRows(announcement, ANNOUNCEMENTS_MAX), 2)),
+  older: [ANNOUNCEMENT_TOPIC_1],
 });
 
 /** Asks a PoP to drop all announcements of a resource. The reply says whether one of them was its own. */

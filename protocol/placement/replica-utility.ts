@@ -2,6 +2,7 @@ import type { Key16, PopId, ResourceKey, SiteId } from '../core/ids.ts';
 import { hash32 } from '../core/math/rendezvous.ts';
 import type { Replica } from '../core/replica.ts';
 import { fileOfHead, sliceOf } from '../core/slices.ts';
+import type { Scheme } from '../demand/announcement.ts';
 import { isFamily } from '../demand/publication.ts';
 import type { Summary } from '../demand/summary.ts';
 import type { Observation } from '../demand/window.ts';
@@ -112,6 +113,7 @@ export interface ReportedDemand {
 export interface AnnouncedFile extends ReportedDemand {
   /** When demand begins, ms. */
   readonly start: number;
+  readonly schemes?: readonly Scheme[] | undefined;
   /** Whether an announced playlist names it. */
   readonly isPart?: boolean;
   /** Set if only so many bytes from its start are wanted. */
@@ -492,10 +494,13 @@ export class ReplicaUtility {
    */
   extentOf({ key16, kind, part, file, size }: ReplicationRequest): number {
     const ofStart = kind === 'announcement' && this.#announced.get(key16)?.bytes;
-    if (ofStart) return Math.min(ofStart, Math.floor(REPLICA_SHARE_MAX * this.#tracked.stored.budgetBytes));
-    return kind === 'announcement' || part || file
-      ? Math.floor(REPLICA_SHARE_MAX * this.#tracked.stored.budgetBytes)
-      : size;
+    if (ofStart) return Math.min(ofStart, this.extentMax);
+    return kind === 'announcement' || part || file ? this.extentMax : size;
+  }
+
+  /** The most that is replicated of one file, bytes. */
+  get extentMax(): number {
+    return Math.floor(REPLICA_SHARE_MAX * this.#tracked.stored.budgetBytes);
   }
 
   /** Records that an ordered replica was stored. `copiedBytes` includes the slices that were replicated with a head. */

@@ -372,7 +372,13 @@ export class Utility {
     const open = announced.filter(({ resource, start }) => {
       const requestedAt = now - this.counts.silence(resource, now);
       if (Math.abs(now - start) > ANNOUNCED_S) return false;
-      return requestedAt < start - ANNOUNCED_S || this.#options.surroundings.isPartial?.(resource);
+      const { surroundings } = this.#options;
+      // An early client may have left nothing in the store, if it came before the file was published.
+      return (
+        requestedAt < start - ANNOUNCED_S ||
+        !surroundings.isStored(resource) ||
+        surroundings.isPartial?.(resource)
+      );
     });
     this.#announced = Map.groupBy(open, ({ resource }) => resource);
     return open.map((one) => this.#announcementOrder(one)).filter((order) => !this.#refusal(order));

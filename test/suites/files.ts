@@ -40,6 +40,7 @@ export const RELEASE_ONLY = [
     'real/npm',
     'real/odd-repositories',
     'real/premiere',
+    'real/first-viewers',
     'top',
   ]),
 ];

@@ -94,7 +94,10 @@ export class GainReporter {
     for (const key16 of keys) {
       if (sites.has(key16)) continue;
       const [replica] = await store.replicas.load(key16, true);
-      const { files, fresh, obstacle } = await edge.premieres.readiness(key16);
+      const { files, fresh, obstacle } = await edge.premieres.readiness(
+        key16,
+        edge.refresher.announced.schemesOf(key16),
+      );
       sites.set(key16, fresh === files && !obstacle ? replica?.site : undefined);
     }
   }

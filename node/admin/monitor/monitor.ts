@@ -156,8 +156,8 @@ export class Monitor {
   }
 
   readonly #describe = async (keys: Key16[]) => {
-    const announced = new Set((await announcements(this.#parts)).map(({ key16 }) => key16));
-    return Promise.all(keys.map((key16) => this.#replications.describe(key16, announced.has(key16))));
+    const announced = Map.groupBy(await announcements(this.#parts), ({ key16 }) => key16);
+    return Promise.all(keys.map((key16) => this.#replications.describe(key16, announced.get(key16))));
   };
 
   #survey(): Promise<MonitorSurvey> {

@@ -31,7 +31,10 @@ export interface MonitorParts
   readonly capacity: { readonly busy: number };
   readonly routing: { readonly meter: { readonly load: number } };
   readonly clocks: Pick<Clocks, 'reported'>;
-  readonly edge: Pick<Edge, 'checks' | 'core' | 'listeners' | 'parse' | 'premieres' | 'responses'>;
+  readonly edge: Pick<
+    Edge,
+    'checks' | 'core' | 'listeners' | 'parse' | 'premieres' | 'refresher' | 'replication' | 'responses'
+  >;
   readonly events: EventHub;
   readonly failures: SiteFailures;
   readonly gains: { readonly ledger: GainLedger };

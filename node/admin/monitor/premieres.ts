@@ -6,7 +6,7 @@ import { isActive, type Preload } from '../../../protocol/replication/preload/pr
 import { FAILURES } from '../../../protocol/replication/preload/progress.ts';
 import { isPlaylist } from '../../http/prefetch/film.ts';
 import { bytes, counted, span } from '../../platform/terminal.ts';
-import { fileName, listed } from '../../platform/wording.ts';
+import { asSentence, fileName, listed } from '../../platform/wording.ts';
 import type { Overview } from '../rpc/methods/overview.ts';
 import { isExpired, type PlacementSource, readinessOf } from '../rpc/results/placements.ts';
 import { type PreloadProgress, progressOf } from '../rpc/results/preload.ts';
@@ -34,14 +34,14 @@ export async function announcedEvents(
     const names = pops.filter((pop) => pop.region === (region ?? pop.region)).map(({ name }) => name);
     const targets = (states.get(key16) ?? []).filter(({ pop }) => names.includes(pop.name));
     const expired = targets.filter(isExpired).length;
-    const { readyAt, obstacle } = readinessOf(parts, key16, targets);
+    const { readyAt, obstacle, warning } = readinessOf(parts, key16, targets);
     const state = isDue(one)
       ? `Ready at ${readyAt} of ${counted(names.length, 'PoP')}${expired > 0 ? `, and stored but expired at ${expired}` : ''}.`
       : `Replication begins ${span(leadMs)} before.`;
     return {
       at,
       what: `Demand for ${titleOf(keyOf(parts, key16))} begins`,
-      detail: `${counted(expect, 'request')} announced. ${state}${obstacle ? ` Not ready: ${obstacle}.` : ''}`,
+      detail: `${counted(expect, 'request')} announced. ${state}${obstacle ? ` Not ready: ${obstacle}.` : ''}${warning ? ` ${asSentence(warning)}` : ''}`,
     };
   });
 }

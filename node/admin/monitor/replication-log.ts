@@ -10,7 +10,7 @@ import {
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { isSlice, type Key16 } from '../../../protocol/core/ids.ts';
 import type { PopEvent } from '../../../protocol/core/ports/events.ts';
-import type { Readiness } from '../../http/prefetch/premieres.ts';
+import { type Announcement, schemesOf } from '../../../protocol/demand/announcement.ts';
 import { replicatorStatus } from '../rpc/methods/actor-queries.ts';
 import type { MonitorParts } from './parts.ts';
 
@@ -59,16 +59,18 @@ export class ReplicationLog {
     return [...this.#bursts.values()].filter(({ lastAt }) => lastAt > oldest).map(({ first }) => first);
   }
 
-  async describe(key16: Key16, isAnnounced: boolean): Promise<ReplicationReport> {
+  /** `announced` are its announcements, if it has any. */
+  async describe(key16: Key16, announced: readonly Announcement[] | undefined): Promise<ReplicationReport> {
     const { replicas } = this.#parts.store;
     const stored = (await replicas.load(key16)).filter((replica) => replicas.validity(replica) !== 'gone');
     const { copied = null, used = null } = this.#copies.get(key16) ?? {};
     const isUnused = this.#parts.store.utility.isUnusedReplica(key16);
     const isAhead =
-      isUnused || ((used !== null || isAnnounced) && stored.some(({ source }) => source !== 'client'));
+      isUnused ||
+      ((used !== null || announced !== undefined) && stored.some(({ source }) => source !== 'client'));
     const utility = replicas.explainUtility(key16);
     return {
-      ...(stored.length > 0 ? await this.#presence(key16, isAnnounced, isAhead) : await this.#absence(key16)),
+      ...(stored.length > 0 ? await this.#presence(key16, announced, isAhead) : await this.#absence(key16)),
       responses: stored.length,
       size: stored.length > 0 ? (replicas.catalogue.metadataOf(key16).size ?? 0) : 0,
       copied,
@@ -86,33 +88,40 @@ export class ReplicationLog {
 
   async #presence(
     key16: Key16,
-    isAnnounced: boolean,
+    announced: readonly Announcement[] | undefined,
     isAhead: boolean,
-  ): Promise<Pick<ReplicationReport, 'state' | 'detail'>> {
-    const { edge, store } = this.#parts;
-    const isFresh = await edge.premieres.isFresh(key16);
-    const { files, stored, fresh, isFilm, obstacle }: Readiness = isAnnounced
-      ? await edge.premieres.readiness(key16)
-      : { files: 1, stored: 1, fresh: Number(isFresh) };
-    if (obstacle) return { state: 'missing', detail: obstacle.slice(0, COPY_DETAIL_MAX) };
-    if (stored === 0 && files === 1)
-      return { state: 'missing', detail: 'only an error or a personal response' };
-    if (stored < files) return { state: 'pulling', detail: `${stored} of ${files} files` };
-    if (isAnnounced && store.utility.isPartial(key16))
-      return { state: 'pulling', detail: 'being replicated' };
-    return fresh < files
-      ? { state: 'held', detail: EXPIRED }
-      : { state: isAhead ? 'ahead' : 'held', detail: isFilm ? PLAYABLE : '' };
+  ): Promise<Pick<ReplicationReport, 'state' | 'detail' | 'needsCors'>> {
+    const { premieres } = this.#parts.edge;
+    const held = (isFresh: boolean, detail = '') =>
+      isFresh
+        ? ({ state: isAhead ? 'ahead' : 'held', detail } as const)
+        : ({ state: 'held', detail: EXPIRED } as const);
+    if (!announced) return held(await premieres.isFresh(key16));
+    const { files, stored, fresh, isFilm, obstacle, needsCors } = await premieres.readiness(
+      key16,
+      schemesOf(announced),
+    );
+    const caveat = needsCors && ({ needsCors } as const);
+    if (obstacle) return { ...caveat, state: 'missing', detail: obstacle.slice(0, COPY_DETAIL_MAX) };
+    if (stored < files)
+      return {
+        ...caveat,
+        state: 'pulling',
+        detail: isFilm ? `${stored} of ${files} files` : 'being replicated',
+      };
+    return { ...caveat, ...held(fresh === files, isFilm ? PLAYABLE : '') };
   }
 
   async #absence(key16: Key16): Promise<Pick<ReplicationReport, 'state' | 'detail'>> {
-    const { actors, puller, store } = this.#parts;
+    const { actors, edge, puller, store } = this.#parts;
     const transfer = puller.progress().find((one) => one.key16 === key16);
     if (transfer)
       return {
         state: 'pulling',
         detail: `${Math.floor(100 * (1 - transfer.missingBytes / transfer.size))} % replicated`,
       };
+    const failure = edge.replication.failureOf(key16);
+    if (failure) return { state: 'missing', detail: failure.slice(0, COPY_DETAIL_MAX) };
     if (store.utility.isOrdered(key16)) return { state: 'pulling', detail: 'being replicated' };
     const { result } = await replicatorStatus(actors, key16);
     if (result === 'mirrored') return { state: 'unneeded', detail: 'evicted or purged' };

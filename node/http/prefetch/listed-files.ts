@@ -26,6 +26,7 @@ import { underRules } from '../proxy/origin-request.ts';
 import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
 import { hasUnkeyedCoding, varyNames } from '../semantics/vary.ts';
 import type { UsualScheme } from './usual-scheme.ts';
+import { OF_BROWSERS, OF_CLIENTS } from './viewers.ts';
 import { wholeBody } from './whole-body.ts';
 
 /** The codings that `commonFields` accepts. */
@@ -34,10 +35,6 @@ const DECODERS = new Map([
   ['br', createBrotliDecompress],
 ]);
 
-/** Request fields in which all clients differ from a background request, and those in which browsers do. */
-const OF_CLIENTS = /^(?:user-agent|x-forwarded-for)$/;
-const OF_BROWSERS =
-  /^(?:accept-language|referer|sec-(?:fetch-(?:dest|mode|site)|ch-ua(?:-mobile|-platform)?|purpose))$/;
 /** The types for which browsers send an Accept of their own. */
 const NEGOTIATED_TYPES = /^(?:text\/(?:html|css)|image\/)/i;
 
@@ -75,9 +72,9 @@ export class ListedFiles {
     this.#scheme = deps.scheme;
   }
 
-  /** Whether most clients of this PoP use HTTPS. */
-  get isUsuallyHttps(): boolean {
-    return this.#scheme.isHttps;
+  /** See `UsualScheme.isHttps`. */
+  isHttps(site: FileOfSite['site'], stated: string | undefined): boolean {
+    return this.#scheme.isHttps(site, stated);
   }
 
   /** Returns why the rules of its site keep a file out of the store, if they do. */

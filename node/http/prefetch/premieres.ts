@@ -3,20 +3,23 @@ import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { coded } from '../../../protocol/core/errors.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
+import type { Scheme } from '../../../protocol/demand/announcement.ts';
 import type { AnnouncedFile } from '../../../protocol/placement/replica-utility.ts';
+import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
 import { hostName } from '../../../protocol/sites/key.ts';
 import type { EdgeContext } from '../cache/context.ts';
+import type { Lookup } from '../cache/lookup.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import type { Pace } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
 import { isSelectable, repeatedRequest } from '../fills/requests.ts';
-import type { Fields } from '../semantics/fields.ts';
-import { COMMON_ENCODINGS } from '../semantics/vary.ts';
 import { type Film, type FilmFile, filmOf, isPlaylist, readPlaylist, unreadable } from './film.ts';
 import type { Refresher } from './refresher.ts';
 import { Renewals } from './renewals.ts';
-import type { ReplicaFills } from './replica-fills.ts';
+import { answered, type ReplicaFills } from './replica-fills.ts';
+import type { UsualScheme } from './usual-scheme.ts';
+import { differsByViewer, type Viewer, type Viewing, viewingOf } from './viewers.ts';
 import { wholeBody } from './whole-body.ts';
 
 // Premieres. An announcement names one URL, but the first viewer of a film waits for its playlists and for the first
@@ -27,33 +30,17 @@ import { wholeBody } from './whole-body.ts';
 // refresher keeps all of them fresh, and this file renews what the refresher has left, such as a 404 from before the release.
 //
 // - Only the announced URL travels between PoPs, so a film that changes before its start is followed.
-// - The replicator decides what is replicated. This file only renews what is stored, and adds its other coding, within the
-//   bandwidth of the replicator.
+// - The replicator decides what is replicated. This file only renews what is stored, and adds the variants that its first
+//   viewers would miss (`viewers.ts`), within the bandwidth of the replicator.
+// - A file is ready if the lookup finds a fresh response for each of these viewers.
 
 /** Memory for what stored playlists name, and the overhead of each key in it, bytes. */
 const MEMORY_BYTES = 4 * 1024 * 1024;
 const KEY_BYTES = 128;
 /** Time after which a playlist is read again, real ms. The rules may have changed, or the last attempt has failed. */
 const REREAD_MS = 60_000;
+const UNLISTED = 'it varies by Origin, so `cors` must list each website in full';
 const UNREADABLE = 'a stored playlist cannot be read';
-
-/** Clients that may need a variant of their own. */
-interface Clients {
-  readonly fields: Fields | undefined;
-  takes(stored: StoredResponse): boolean;
-}
-
-const ANY: Clients = { fields: undefined, takes: () => true };
-const BROWSERS: Clients = {
-  fields: undefined,
-  takes: ({ offer = COMMON_ENCODINGS }) => offer === COMMON_ENCODINGS,
-};
-/** Players such as ffmpeg accept no content coding, and many origins compress playlists and subtitles. */
-const PLAYERS: Clients = {
-  fields: [['accept-encoding', 'identity']],
-  takes: ({ coding, offer }) => coding === 'identity' || offer === '',
-};
-const clientsOf = (isFilm: boolean): readonly Clients[] => (isFilm ? [BROWSERS, PLAYERS] : [ANY]);
 
 export interface StartFile extends FilmFile {
   readonly key16: Key16;
@@ -69,15 +56,27 @@ export interface Readiness {
   readonly stored: number;
   /** Those of `stored` that a client gets without a revalidation. */
   readonly fresh: number;
-  readonly isFilm?: boolean;
-  /** See `Film.obstacle`. */
-  readonly obstacle?: string | undefined;
+  /** Those of `stored` that have expired although their time is near, or that have no lifetime. */
+  readonly overdue: number;
+  readonly isFilm: boolean;
+  /** Why waiting may not be enough. */
+  readonly obstacle: string | undefined;
+  /** Whether a player on another host would miss, because neither the site nor its origin has CORS for it. */
+  readonly needsCors: boolean;
 }
 
 interface Deps {
   readonly fills: Fills;
+  readonly lookup: Lookup;
   readonly refresher: Refresher;
+  readonly scheme: UsualScheme;
   readonly replication: ReplicaFills;
+}
+
+/** What the first viewers of a file get, and all that is stored of it. */
+interface Viewed extends Viewing {
+  readonly site: Site;
+  readonly responses: readonly [StoredResponse, ...StoredResponse[]];
 }
 
 /** Finds what the first clients of announced resources need, and has it fresh at their start. */
@@ -110,7 +109,8 @@ export class Premieres {
       }
     }
     this.#deps.refresher.announced.replace(all);
-    for (const file of all) this.#keepFresh(file, pace).catch(this.#context.failed);
+    for (const file of new Map(all.map((one) => [one.key16, one])).values())
+      this.#keepFresh(file, pace).catch(this.#context.failed);
     return all;
   }
 
@@ -141,47 +141,117 @@ export class Premieres {
     return replicas.some((replica) => this.#isFresh(this.#context.stored(replica)));
   }
 
-  async readiness(key16: Key16): Promise<Readiness> {
-    const { start, obstacle } = await this.#start(key16);
-    const files = start.length > 0 ? start : [{ key16, bytes: undefined }];
-    let [stored, fresh] = [0, 0];
+  /** `schemes` are those of its announcements. */
+  async readiness(key16: Key16, schemes: readonly Scheme[] = []): Promise<Readiness> {
+    const { start, obstacle: ofFilm } = await this.#start(key16);
+    const isFilm = start.length > 0;
+    const files = isFilm ? start : [{ key16, bytes: undefined }];
+    const found = { stored: 0, fresh: 0, overdue: 0, obstacle: ofFilm, needsCors: false };
     for (const file of files) {
-      const responses = (await this.#responses(file.key16)).filter((one) => this.#holds(one, file.bytes));
-      const byClient = clientsOf(start.length > 0).map(({ takes }) => responses.filter(takes));
-      stored += Number(byClient.every((some) => some.length > 0));
-      fresh += Number(byClient.every((some) => some.some((one) => this.#isFresh(one))));
+      const viewed = await this.#view(file.key16, schemes, isFilm);
+      if (viewed?.otherHosts?.hasCors) found.obstacle ??= UNLISTED;
+      else if (viewed?.otherHosts) found.needsCors = true;
+      const got = viewed?.viewers.map(({ stored }) => stored) ?? [undefined];
+      if (!got.every((one): one is StoredResponse => !!one && this.#holds(one, file.bytes))) {
+        const why = this.#whyMissed(file.key16, viewed);
+        found.obstacle ??= why && (file.key16 === key16 ? why : `${why} for a part`);
+        continue;
+      }
+      const expired = got.filter((one) => !this.#isFresh(one));
+      found.stored += 1;
+      found.fresh += Number(expired.length === 0);
+      found.overdue += Number(expired.some((one) => one.lifetimeMs === 0 || this.#isNear(one)));
     }
-    return { files: files.length, stored, fresh, isFilm: start.length > 0, obstacle };
+    return { ...found, files: files.length, isFilm };
   }
 
-  async #keepFresh({ key16, isPart }: AnnouncedFile, pace: Pace): Promise<void> {
-    const { refresher, replication } = this.#deps;
-    const now = this.#context.deps.demand.now();
-    const responses = await this.#responses(key16);
-    const [any] = responses;
+  /** Returns undefined while it is only a matter of time. */
+  #whyMissed(key16: Key16, viewed: Viewed | undefined): string | undefined {
+    const failure = this.#deps.replication.failureOf(key16);
+    if (failure || !viewed) return failure;
+    const error = viewed.viewers.find(({ stored }) => stored && !isSuccess(stored))?.stored;
+    if (error) return answered(error.status);
+    const { settings } = effectiveRulesOfKey(viewed.site, viewed.responses[0].replica.key);
+    const name = viewed.responses.flatMap(({ names }) => names).find((one) => differsByViewer(one, settings));
+    return name && `it varies by ${name}`;
+  }
+
+  /** Returns undefined if nothing is stored. */
+  async #view(key16: Key16, schemes: readonly Scheme[], isPart = false): Promise<Viewed | undefined> {
+    const { index } = this.#context.deps;
+    const replicas = (await index.load(key16)).filter((replica) => index.validity(replica) !== 'gone');
+    const [any, ...others] = replicas.map((replica) => this.#context.stored(replica));
     const site = any && this.#siteOf(any.replica);
-    if (!site) return;
-    const isNear = ({ lifetimeMs }: StoredResponse) => refresher.announced.isNear(key16, lifetimeMs, now);
-    for (const { takes, fields } of clientsOf(isPart || isPlaylist(any.replica.key, any.headers))) {
-      const ready = responses.filter((one) => takes(one) && isSuccess(one) && this.#isFresh(one));
-      for (const one of ready) refresher.watch(one, now);
-      const isDue = responses.some((one) => isNear(one) || (isSuccess(one) && !responses.some(takes)));
-      if (ready.length > 0 || !isDue) continue;
-      // Ask for no slices: they stay valid with their head, and the replicator limits how many are stored.
-      const how = { source: 'plan', pace, fields, isAnnounced: true, skipsPeers: true } as const;
-      this.#renewals.add(`${key16} ${fields}`, async () => {
-        const replica = await replication.copy(site, any.replica, how);
-        return replica !== undefined && this.#context.stored(replica).status < 500;
+    if (!site) return undefined;
+    const { key } = any.replica;
+    const stated = schemes.length > 0 ? schemes : [undefined];
+    const overHttps = new Set(stated.map((scheme) => this.#deps.scheme.isHttps(site, scheme)));
+    const file = { site, key, key16, isOfFilm: isPart || isPlaylist(key, any.headers) };
+    return { ...viewingOf(this.#deps, file, [...overHttps], replicas), site, responses: [any, ...others] };
+  }
+
+  async #keepFresh(file: AnnouncedFile, pace: Pace): Promise<void> {
+    const { refresher } = this.#deps;
+    const viewed = await this.#viewAnnounced(file);
+    const now = this.#context.deps.demand.now();
+    for (const { stored } of viewed?.viewers ?? [])
+      if (stored && isSuccess(stored) && this.#isFresh(stored)) refresher.watch(stored, now);
+    if (viewed && this.#firstDue(file, viewed)) this.#renewals.add(file.key16, () => this.#renew(file, pace));
+  }
+
+  #viewAnnounced({ key16, isPart }: AnnouncedFile): Promise<Viewed | undefined> {
+    return this.#view(key16, this.#deps.refresher.announced.schemesOf(key16), isPart);
+  }
+
+  /** Fetches for one viewer after the other, because one response mostly serves all. Returns whether none is left. */
+  async #renew(file: AnnouncedFile, pace: Pace): Promise<boolean> {
+    const tried = new Set<string>();
+    for (;;) {
+      const viewed = await this.#viewAnnounced(file);
+      const due = viewed && this.#firstDue(file, viewed);
+      if (!due) return true;
+      const { isHttps, fields, stored } = due;
+      if (tried.size === tried.add(`${isHttps} ${fields}`).size) return false;
+      const replica = await this.#deps.replication.copy(viewed.site, viewed.responses[0].replica, {
+        source: 'plan',
+        pace,
+        isHttps,
+        fields,
+        bytes: this.#extentOf(file, viewed),
+        isAnnounced: true,
+        skipsPeers: true,
+        // A parent would repeat the same error for as long as that is fresh.
+        isLocal: stored && stored.status < 500 && !isSuccess(stored),
       });
+      if (!replica) return false;
     }
+  }
+
+  /** Returns a viewer that would miss or get an error, or whose response has expired near its time. */
+  #firstDue(file: AnnouncedFile, viewed: Viewed): Viewer | undefined {
+    const bytes = this.#extentOf(file, viewed);
+    return viewed.viewers.find(
+      ({ stored }) =>
+        !stored || !this.#holds(stored, bytes) || (!this.#isFresh(stored) && this.#isNear(stored)),
+    );
+  }
+
+  /** Returns how many bytes a variant gets: only those that the replicator has granted another, because it sets the limits. */
+  #extentOf({ bytes = this.#context.deps.extentMax?.() ?? 0 }: AnnouncedFile, { responses }: Viewed): number {
+    return responses.some((one) => one.file && this.#holds(one, bytes)) ? bytes : 0;
+  }
+
+  #isNear({ replica, lifetimeMs }: StoredResponse): boolean {
+    return this.#deps.refresher.announced.isNear(replica.key16, lifetimeMs, this.#context.deps.demand.now());
   }
 
   async #read(site: Site, key: ResourceKey): Promise<Film | undefined> {
     const context = this.#context;
     const stored = (await this.#responses(key16Of(key, site.secret))).find(isSuccess);
     if (!stored) return undefined;
-    const outgoing = repeatedRequest(context, site, stored.replica, { isNamed: true });
-    if (!outgoing) return unreadable(UNREADABLE);
+    const outgoing =
+      repeatedRequest(context, site, stored.replica, { isNamed: true }) ??
+      this.#deps.replication.requestFor(site, stored.replica, { isAnnounced: true });
     const id = `${stored.replica.content} ${stored.file?.size} ${key}`;
     const { clock } = context.deps;
     const known = this.#playlists.get(id);
@@ -198,14 +268,21 @@ export class Premieres {
   async #responses(key16: Key16): Promise<StoredResponse[]> {
     const { index } = this.#context.deps;
     return (await index.load(key16))
-      .filter((replica) => isSelectable(replica.variant) && index.validity(replica) !== 'gone')
-      .map((replica) => this.#context.stored(replica));
+      .filter((replica) => index.validity(replica) !== 'gone')
+      .map((replica) => this.#context.stored(replica))
+      .filter((stored) => isSelectable(stored.replica.variant) || this.#isForAnnouncement(stored));
   }
 
-  #holds(stored: StoredResponse, bytes = 0): boolean {
-    return (
-      isSuccess(stored) && (bytes === 0 || this.#context.deps.hasSlices?.(stored.replica, bytes) !== false)
-    );
+  /** Whether an announcement selects a response, as it does if that varies by a field which a rule fixes or removes. */
+  #isForAnnouncement(stored: StoredResponse): boolean {
+    const site = this.#siteOf(stored.replica);
+    const request = site && this.#deps.replication.requestFor(site, stored.replica, { isAnnounced: true });
+    return !!request && stored.selectedBy(request.lines);
+  }
+
+  #holds(stored: StoredResponse, bytes = this.#context.deps.extentMax?.() ?? 0): boolean {
+    const { hasSlices } = this.#context.deps;
+    return isSuccess(stored) && (!stored.file || bytes === 0 || hasSlices?.(stored.replica, bytes) !== false);
   }
 
   #isFresh(stored: StoredResponse): boolean {

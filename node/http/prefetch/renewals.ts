@@ -3,9 +3,9 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
 
 /** Maximum number of concurrent renewals. The start of a film may have a thousand files. */
 export const RENEWALS_MAX = 8;
-/** Pause after the first failure, real ms. It doubles, up to a time that a premiere can lose after an outage. */
+/** Pause after the first failure, real ms. It doubles, up to what a premiere can lose if its file comes late. */
 const PAUSE_MS = 5_000;
-const PAUSE_MAX_MS = 60_000;
+const PAUSE_MAX_MS = 40_000;
 /** Number of failed renewals that are remembered. */
 const FAILURES_MAX = 16_384;
 

@@ -1,6 +1,8 @@
 import type { ReplicationOptions } from '../../../actors/supervision/parts.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
-import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { codeOf } from '../../../protocol/core/errors.ts';
+import { type Key16, key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { isSizeOfHead, type Slice, type SlicedFile, sliceOf } from '../../../protocol/core/slices.ts';
@@ -30,6 +32,12 @@ import type { UsualScheme } from './usual-scheme.ts';
 
 /** Maximum time for which the replication of a slice waits for a fill of its head, real ms. */
 const RESPONSE_MS = 1_000;
+/** Number of announced files whose last failure is remembered. */
+const FAILURES_MAX = 16_384;
+
+type Selection = Pick<ReplicationOptions, 'clientHeaders' | 'fields' | 'isAnnounced' | 'isHttps' | 'variant'>;
+
+export const answered = (status: number): string => `the origin responds with ${status}`;
 
 export interface ReplicaFillsDeps {
   readonly lookup: Lookup;
@@ -43,6 +51,7 @@ export interface ReplicaFillsDeps {
 export class ReplicaFills {
   readonly #context: EdgeContext;
   readonly #deps: ReplicaFillsDeps;
+  readonly #failures = new BoundedMap<Key16, string>(FAILURES_MAX);
 
   constructor(context: EdgeContext, deps: ReplicaFillsDeps) {
     this.#context = context;
@@ -58,6 +67,55 @@ export class ReplicaFills {
     name: Pick<Resolved, 'key' | 'key16'>,
     options: ReplicationOptions,
   ): Promise<Replica | undefined> {
+    if (!options.isAnnounced) return this.#copy(site, name, options);
+    let status: number | undefined;
+    const responded: ReplicationOptions['responded'] = (reply) => {
+      status = reply.status;
+      options.responded?.(reply);
+    };
+    const failed = (otherwise: string) =>
+      this.#failures.set(
+        name.key16,
+        status === undefined || status < 300 || status === 304 ? otherwise : answered(status),
+      );
+    try {
+      const replica = await this.#copy(site, name, { ...options, responded });
+      if (replica) this.#failures.delete(name.key16);
+      else failed('not storable');
+      return replica;
+    } catch (error) {
+      failed(`replication failed with ${codeOf(error)}`);
+      throw error;
+    }
+  }
+
+  /** Returns why the last attempt has stored nothing of an announced file. */
+  failureOf(key16: Key16): string | undefined {
+    return this.#failures.get(key16);
+  }
+
+  /** Returns the request with which `copy` fetches a resource. */
+  requestFor(site: Site, name: Pick<Resolved, 'key' | 'key16'>, options: Selection): SharedRequest {
+    const { prefetcher, refresher, scheme } = this.#deps;
+    const { isAnnounced: isNamed = false } = options;
+    const [stated] = isNamed ? refresher.announced.schemesOf(name.key16) : [];
+    const { isHttps = scheme.isHttps(site, stated) } = options;
+    const usual = options.variant ? [] : prefetcher.variants.fieldsFor(name.key);
+    const ofClients = this.#context.repeated.fieldsForReplication(
+      site,
+      name.key,
+      isHttps,
+      options.clientHeaders,
+    );
+    const fields = this.#selecting(name.key, isHttps, ofClients, usual ?? [], options);
+    return backgroundRequest(this.#context.options, site, name, fields, { isNamed });
+  }
+
+  async #copy(
+    site: Site,
+    name: Pick<Resolved, 'key' | 'key16'>,
+    options: ReplicationOptions,
+  ): Promise<Replica | undefined> {
     const { purpose = 'copy', source, bytes = 0, isAnnounced = false } = options;
     const { lookup, fills, prefetcher, refresher } = this.#deps;
     const { deps, repeated } = this.#context;
@@ -68,7 +126,7 @@ export class ReplicaFills {
     // Replication from a peer should not wait for headers that only the origin needs.
     if (learning && !deps.cluster?.peers.isHeld?.(name.key16)) await learning;
     const readerOf = async (file: SlicedFile) => {
-      const outgoing = await this.#requestFor(site, file, { isNamed: isAnnounced });
+      const outgoing = await this.#requestForSlices(site, file, { isNamed: isAnnounced });
       // Fetch the slices as a plain copy: a client that is about to request a file needs only its head at once.
       const ofSlices = purpose === 'warming' || purpose === 'sequence' ? purpose : 'copy';
       return outgoing && new SliceReader(this.#context, fills, file, fillFor(ofSlices, outgoing, details));
@@ -77,18 +135,19 @@ export class ReplicaFills {
     // Skip slices of an old version, whose demand outlasts it. The origin would answer each with the whole new file.
     if (fills.slicer.isRetired(slice?.file)) return undefined;
     if (slice) return (await readerOf(slice.file))?.store(slice.index);
-    const usual = options.variant ? [] : prefetcher.variants.fieldsFor(name.key);
-    if (!isAnnounced && (!usual || fills.cacheability.isFutile(name))) return undefined;
+    const isForClients = !options.variant && !prefetcher.variants.fieldsFor(name.key);
+    if (!isAnnounced && (isForClients || fills.cacheability.isFutile(name))) return undefined;
     const replicas = await deps.index.load(name.key16);
-    const isHttps = site.httpsRedirect || this.#deps.scheme.isHttps;
-    const ofClients = repeated.fieldsForReplication(site, name.key, isHttps, options.clientHeaders);
-    const fields = this.#selecting(name.key, isHttps, ofClients, usual ?? [], options);
-    const outgoing = backgroundRequest(this.#context.options, site, name, fields, { isNamed: isAnnounced });
+    const outgoing = this.requestFor(site, name, options);
     const held = lookup.select(outgoing.resolved, outgoing.lines, replicas);
     // Skip the fill if a client or child has fetched the response meanwhile.
     // Use the index's validity, because only a client's request confirms an unconfirmed response.
     const isFresh =
-      held && deps.index.validity(held.stored.replica) === 'valid' && held.stored.fresh(deps.demand.now());
+      held &&
+      deps.index.validity(held.stored.replica) === 'valid' &&
+      held.stored.fresh(deps.demand.now()) &&
+      // An announced file may have been published since its 404, however long that is fresh.
+      (!isAnnounced || held.stored.status === 200);
     // After a soft purge, revalidation avoids downloading the body again.
     const request = fillFor(purpose, outgoing, {
       ...details,
@@ -137,7 +196,7 @@ export class ReplicaFills {
     headers?: string,
   ): Promise<Replica | undefined> {
     const { file, index } = slice;
-    const own = await this.#requestFor(site, file, { isAwaited: !isProactive });
+    const own = await this.#requestForSlices(site, file, { isAwaited: !isProactive });
     if (!own) return undefined;
     const outgoing = headers === undefined ? own : onBehalfOfPeer(this.#context, own, file.variant, headers);
     const request = fillFor('peer', { ...outgoing, requester: peer, isForChild: true });
@@ -150,7 +209,7 @@ export class ReplicaFills {
     isHttps: boolean,
     ofClients: Fields,
     usual: Fields,
-    { fields = [], variant, clientHeaders }: ReplicationOptions,
+    { fields = [], variant, clientHeaders }: Selection,
   ): Fields {
     const common = commonFields(isHttps);
     const exact = variant ? fieldsSelecting(variant, ofClients) : undefined;
@@ -162,7 +221,7 @@ export class ReplicaFills {
   }
 
   /** Returns the request for the slices of a file, or `undefined` if only a client can select the variant. */
-  async #requestFor(
+  async #requestForSlices(
     site: Site,
     { key, variant }: SlicedFile,
     how: Occasion,

@@ -1,12 +1,21 @@
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+
 /** Lead in requests that the other scheme must catch up before it becomes the usual one. */
 const LEAD_MAX = 10_000;
 
 /** The scheme of most recent requests, which fetches without a client use. Behind a front, the listener cannot tell. */
 export class UsualScheme {
+  readonly #servesHttps: () => boolean;
   #httpsLead = 0;
 
-  get isHttps(): boolean {
-    return this.#httpsLead > 0;
+  constructor(servesHttps: () => boolean) {
+    this.#servesHttps = servesHttps;
+  }
+
+  /** Whether the clients of a URL arrive with HTTPS. `stated` is its scheme, if the operator has written one. */
+  isHttps(site: Pick<Site, 'httpsRedirect'>, stated?: string): boolean {
+    if (site.httpsRedirect) return true;
+    return stated === undefined ? this.#httpsLead > 0 : stated === 'https' && this.#servesHttps();
   }
 
   count(isHttps: boolean, times = 1): void {

@@ -15,8 +15,6 @@ const DRAFTS_MAX = 16;
 export interface DraftDeps extends Pick<PreloadParts, 'clock' | 'random' | 'self' | 'files'> {
   readonly audience: OwnAudience;
   readonly filesMax: number;
-  /** Whether clients can reach this PoP with HTTPS. */
-  servesHttps(): boolean;
 }
 
 /** A URL with the site of its host. */
@@ -57,7 +55,7 @@ export class PreloadDraft {
 
   /** Returns the file that clients get for a URL. Throws `CONTENT_FORBIDDEN`, `RPC_PARAMS` or `HTTP_BAD_REQUEST`. */
   describe({ site, host, target, scheme }: LocatedFile, stated: Stated): DraftedFile {
-    const { self, audience, files, servesHttps } = this.#deps;
+    const { self, audience, files } = this.#deps;
     if (!audience.allowsSelf(site))
       throw new PresageError('CONTENT_FORBIDDEN', `the site ${site.id} does not allow ${self.name}`, {
         remedy: `Run the command on a PoP that the site allows: ${site.allow.join(', ')}.`,
@@ -65,12 +63,12 @@ export class PreloadDraft {
     const { key } = canonicalTarget(host, target, keyingOf(site));
     if (key.length > STORED_KEY_MAX)
       throw new PresageError('RPC_PARAMS', `URLs of more than ${STORED_KEY_MAX} characters are not stored`);
-    const isAskedFor = scheme === undefined ? files.isUsuallyHttps : scheme === 'https' && servesHttps();
     const { hash, size, accept, acceptEncoding } = stated;
     return {
       site,
       key,
-      isHttps: site.httpsRedirect === true || isAskedFor,
+      // The certificates of the other PoPs do not say whether they have TLS, so this one stands for all.
+      isHttps: files.isHttps(site, scheme),
       hash,
       size,
       accept,

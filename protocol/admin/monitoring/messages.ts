@@ -131,7 +131,7 @@ export const PLAYABLE = 'ready to play';
 export const COPY_DETAIL_MAX = 64;
 
 /** One resource at one PoP. */
-const copyReport = v.object({
+const secondCopyReport = v.object({
   state: v.picklist(['ahead', 'held', 'pulling', 'missing', 'unneeded']),
   /** Progress, `EXPIRED`, `PLAYABLE`, or the reason why the resource is not replicated. */
   detail: text(COPY_DETAIL_MAX),
@@ -144,6 +144,11 @@ const copyReport = v.object({
   worth: v.nullable(
     v.object({ requestsPerHour: amount, savedMs: amount, value: amount, lastEvicted: v.nullable(amount) }),
   ),
+});
+const copyReport = v.object({
+  ...secondCopyReport.entries,
+  /** Set for an announced film that players on another host would miss. */
+  needsCors: v.exactOptional(v.literal(true)),
 });
 export type ReplicationReport = v.InferOutput<typeof copyReport>;
 
@@ -183,7 +188,7 @@ export const REPORT_TOPIC = gossipTopic({
   older: [REPORT_TOPIC_2, REPORT_TOPIC_1],
 });
 
-const firstCopyReport = v.object({ ...copyReport.entries, copied: copiedWith(FIRST_KINDS) });
+const firstCopyReport = v.object({ ...secondCopyReport.entries, copied: copiedWith(FIRST_KINDS) });
 
 const withFirstKind = ({ copied, ...report }: ReplicationReport): ReplicationReport => ({
   ...report,
@@ -201,10 +206,16 @@ const COPIES_PROTOCOL_1 = streamProtocol<Key16[], ReplicationReport[]>({
   },
 });
 
+const COPIES_PROTOCOL_2 = streamProtocol<Key16[], ReplicationReport[]>({
+  ...COPIES_PROTOCOL_1,
+  id: '/presage/copies/2',
+  reply: mapCodec('copies reply', rows(secondCopyReport, ROWS_MAX), 8 * 1024),
+});
+
 /** Requests the state of resources at a PoP. The reply has the order of the request. */
 export const COPIES_PROTOCOL = streamProtocol({
   ...COPIES_PROTOCOL_1,
-  id: '/presage/copies/2',
+  id: '/presage/copies/3',
   reply: mapCodec('copies reply', rows(copyReport, ROWS_MAX), 8 * 1024),
-  older: [COPIES_PROTOCOL_1],
+  older: [COPIES_PROTOCOL_2, COPIES_PROTOCOL_1],
 });

@@ -73,7 +73,10 @@ const upcoming = async () =>
 
 it('says when replication begins, and has playlists of a minute fresh at the start', async () => {
   await start(60);
-  expect(await announceIn(11 * MINUTE_MS)).toMatchObject({ files: 9, warnings: [] });
+  expect(await announceIn(11 * MINUTE_MS)).toMatchObject({
+    files: 9,
+    warnings: [expect.stringContaining('`cors`')],
+  });
   await cluster.wait(6_000);
   expect((await explained(FAR)).answer).toMatch(
     /^It is not here: it is announced for .* replication begins at /,

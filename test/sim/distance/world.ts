@@ -39,6 +39,8 @@ export interface Options {
   readonly audit?: number;
   readonly memory?: Partial<Config['memory']>;
   readonly objects?: number;
+  /** Addresses of fronts, which can state the scheme of a request. */
+  readonly trusted?: readonly string[];
   /** Number of PoPs that start at once. */
   readonly running?: number;
   /** Number of further PoPs, which are beside the origin like the first. */
@@ -109,7 +111,7 @@ export class DistantCluster {
     const config = {
       ...base,
       p2p: { ...base.p2p, bootstrap: ['simulated'] },
-      http: { ...base.http, ownRequests },
+      http: { ...base.http, ownRequests, trusted: options.trusted ?? [] },
       mirror: { ...base.mirror, ...mirror },
       storage: {
         ...base.storage,

@@ -43,7 +43,7 @@ describe.runIf(installed('ffmpeg', 'nginx'))('a premiere at three PoPs', { timeo
     cpSync(join(root, 'announced'), join(root, 'preloaded'), { recursive: true });
     // The playlists outlast this test also on a slow machine. The simulator tests their renewal.
     const port = await startNginx(stage, `root ${root}; expires 1h; ${GZIP}`);
-    site = await Site.start(stage, { port, pops: POPS.length, toml: 'preset = "vod"' });
+    site = await Site.start(stage, { port, pops: POPS.length, toml: 'preset = "vod"\ncors.origins = ["*"]' });
     viewer = await site.visitor();
   }, 300_000);
   afterAll(() => stage.close());

@@ -153,11 +153,11 @@ describe('Utility', () => {
     expect(ordered).toEqual([0, 1, 1, 0]);
   });
 
-  it('orders no replica of an announced resource with negligible demand or a recent request', () => {
+  it('orders an announced resource that an early request has not stored, unless its demand is negligible', () => {
     const { utility } = createUtility();
     expect(announce(utility, { requests: 0.01 }, 900)).toEqual([]);
     utility.count(7, 900);
-    expect(announce(utility, {}, 901)).toEqual([]);
+    expect(announce(utility, {}, 901)).toMatchObject([{ resource: 7 }]);
   });
 
   it('protects an announced replica until its first use, at most until ten minutes after the start', () => {

@@ -8,11 +8,12 @@ import type { Key16 } from '../../../../protocol/core/ids.ts';
 import type { DemandClock } from '../../../../protocol/core/ports/clock.ts';
 import type { Peers } from '../../../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../../../protocol/core/ports/streams.ts';
-import { CANCELLATION_PROTOCOL } from '../../../../protocol/demand/announcement.ts';
+import { CANCELLATION_PROTOCOL, type Scheme } from '../../../../protocol/demand/announcement.ts';
 import { copyingMs } from '../../../../protocol/replication/preload/schedule.ts';
 import type { Audience } from '../../../../protocol/sites/audience.ts';
 import type { ClusterDocuments } from '../../../cluster/documents.ts';
 import type { Config } from '../../../config/config.ts';
+import type { Premieres } from '../../../http/prefetch/premieres.ts';
 import type { Drafts } from '../../../http/preload/drafts.ts';
 import {
   bytes,
@@ -35,7 +36,7 @@ import {
   siteOfHost,
   splitUrl,
 } from '../results/names.ts';
-import { type PlacementSource, readinessOf } from '../results/placements.ts';
+import { NEEDS_CORS, type PlacementSource, readinessOf } from '../results/placements.ts';
 import { type PreloadNeeds, targetsOf } from '../results/preload.ts';
 import { ASK_MS, method } from './method.ts';
 
@@ -55,6 +56,7 @@ interface Needs extends Naming, PreloadNeeds {
   readonly config: Pick<Config, 'mirror'>;
   readonly demand: DemandClock;
   readonly drafts: Drafts;
+  readonly edge: { readonly premieres: Pick<Premieres, 'readiness'> };
   readonly monitor: PlacementSource;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
   readonly peers: Peers;
@@ -105,7 +107,9 @@ export const announce = method({
 
   async run({ url, at, expect, region: name, bandwidth, check }, daemon: Needs) {
     const { key16, key, site } = namedResource(daemon, url);
-    const announcement = { key16, at, expect, region: regionOf(daemon, name), bandwidth };
+    const scheme = /^\s*(https?):/i.exec(url)?.[1]?.toLowerCase() as Scheme | undefined;
+    const schemes = scheme ? [scheme] : [];
+    const announcement = { key16, at, expect, region: regionOf(daemon, name), bandwidth, schemes };
     await daemon.actors.announcer.ask<void>(
       (reply) => ({ type: 'announce', own: { announcement, name: { key, site } }, reply }),
       WRITE_MS,
@@ -115,14 +119,17 @@ export const announce = method({
       host,
       target,
       site: siteOfHost(daemon.sites, host),
-      scheme: /^\s*(https?):/i.exec(url)?.[1]?.toLowerCase(),
+      scheme,
     };
     const { size, files = 1, warnings: ofFiles = [] } = check ? await checkAnnounced(daemon, located) : {};
+    // The check has stored the playlists of a film.
+    const { needsCors } = await daemon.edge.premieres.readiness(key16, schemes);
     const pops = targetsOf(daemon, announcement, located.site).length;
     const ms = size === undefined ? null : copyingMsOf(daemon, size);
     const warnings = [
       timeWarning(daemon.demand, at, ms ?? 0),
       ...ofFiles,
+      needsCors && NEEDS_CORS,
       pops === 0 && name !== undefined && `the region ${name} has no PoP that the site ${site} allows`,
     ].filter((one) => typeof one === 'string');
     return { key, key16, at, stored: true, pops, files, bytes: size ?? null, copyingMs: ms, warnings };
@@ -186,9 +193,10 @@ export const announceList = method({
         by: text('Name of the PoP on which it was made'),
         storedAt: count('Number of PoPs that are known to store the file'),
         readyAt: count(
-          'Number of PoPs at which it is fresh, for a playlist with the start of each rendition',
+          'Number of PoPs at which its first clients get fresh hits, for a playlist also for the start of each rendition',
         ),
         obstacle: nullable(text('Why some PoP is not ready, unless it is still replicating')),
+        warning: nullable(text('Which viewers will miss although it is ready')),
       }),
       'Announcements up to ten minutes after their start, the earliest first. A PoP that has just started learns those of others within a minute',
     ),
@@ -230,9 +238,11 @@ export const announceList = method({
           ]),
         ) +
         announcements
-          .map(({ key, obstacle }) =>
-            obstacle ? `\nwarning: ${printable(`${key} is not ready: ${obstacle}`)}` : '',
-          )
+          .flatMap(({ key, obstacle, warning }) => [
+            obstacle && `${key} is not ready: ${obstacle}`,
+            warning && `${key}: ${warning}`,
+          ])
+          .map((line) => (line ? `\nwarning: ${printable(line)}` : ''))
           .join(''),
 });
 

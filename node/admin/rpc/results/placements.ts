@@ -13,6 +13,9 @@ export interface PlacementSource {
   placements(keys: readonly Key16[]): Promise<ReadonlyMap<Key16, readonly Reported[]>>;
 }
 
+export const NEEDS_CORS =
+  'players on another host will miss the cache; if you have any, list their websites in `cors` of the site';
+
 export const isExpired = ({ report }: Reported): boolean =>
   report?.state === 'held' && report.detail === EXPIRED;
 
@@ -24,7 +27,7 @@ export function readinessOf(
   { names, store }: Pick<Naming, 'names' | 'store'>,
   key16: Key16,
   all: readonly Reported[],
-): { readonly readyAt: number; readonly obstacle: string | null } {
+): { readonly readyAt: number; readonly obstacle: string | null; readonly warning: string | null } {
   const [own] = store.replicas.get(key16);
   const playable = all.filter(({ report }) => report?.detail === PLAYABLE);
   const isFilm = playable.length > 0 || isPlaylist(names.get(key16)?.key ?? own?.key ?? '', own?.headers);
@@ -33,5 +36,6 @@ export function readinessOf(
   const missing = all.find(({ report }) => report?.state === 'missing')?.report?.detail;
   const bare =
     ready.length < fresh.length ? 'a PoP reports only the playlist, as an older release does' : null;
-  return { readyAt: ready.length, obstacle: missing ?? bare };
+  const warning = all.some(({ report }) => report?.needsCors) ? NEEDS_CORS : null;
+  return { readyAt: ready.length, obstacle: missing ?? bare, warning };
 }

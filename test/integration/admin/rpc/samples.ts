@@ -417,7 +417,17 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
   announce: { ...named, at: T, stored: true, pops: 3, files: 1, bytes: 9_000, copyingMs: 4, warnings: [] },
   'announce.list': {
     announcements: [
-      { ...named, at: T, expect: 9, region: null, by: 'fra1', storedAt: 2, readyAt: 1, obstacle: 'no room' },
+      {
+        ...named,
+        at: T,
+        expect: 9,
+        region: null,
+        by: 'fra1',
+        storedAt: 2,
+        readyAt: 1,
+        obstacle: 'no room',
+        warning: null,
+      },
     ],
   },
   'announce.cancel': { ...named, pending: [] },
