@@ -36,7 +36,7 @@ const HEAVY = [
   'integration/p2p/{joining/joining,network/{admission,mesh,streams,wire}}',
   'integration/purge/invalidation/restart',
   'integration/storage/{full-store,kill,page-cache,replicas,segments-kill}',
-  'property/{consensus/decision/transition,fuzz/decoders}',
+  'property/{consensus/decision/transition,fuzz/decoders,sites/pairs}',
   'unit/{demand/simulate,http/index-names,placement/gain,placement/videos}',
 ].map((files) => `test/${files}.test.ts`);
 

@@ -15,6 +15,7 @@ import { toPem } from './files.ts';
 import type { Identity } from './identity.ts';
 import { splitAddresses } from './issue.ts';
 import { encodeExport } from './recovery.ts';
+import type { Table } from './rule-toml.ts';
 import {
   isWildcard,
   standaloneAddresses,
@@ -83,10 +84,16 @@ function peerAddressesOf({ p2p }: Config, addresses: readonly string[]): string[
 
 function sourceOf(config: Config, region: RegionId): string {
   // The charter will be in another directory.
-  const absolute = (key: string, value: { readonly ca?: string }) =>
-    key === 'originTls' && value.ca
-      ? { ...value, ca: resolve(dirname(config.tables.file ?? '.'), value.ca) }
-      : value;
+  const located = (table: Table, key: string): Table =>
+    table[key] ? { ...table, [key]: resolve(dirname(config.tables.file ?? '.'), String(table[key])) } : table;
+  const absolute = (key: string, value: Table) => {
+    if (key === 'originTls') return located(value, 'ca');
+    if (key === 'body') return located(value, 'file');
+    if (key !== 'errorPages') return value;
+    return Object.fromEntries(
+      Object.entries(value).map(([status, page]) => [status, located(page as Table, 'file')]),
+    );
+  };
   const tables = JSON.parse(JSON.stringify(standaloneTables(config), absolute));
   return stringify({ regions: [region], epoch: printDuration(config.epoch.length), ...tables });
 }
