@@ -5,8 +5,8 @@ import { SLICE_BYTES } from '../../../../protocol/core/slices.ts';
 import type { Requester } from '../../admission/quotas.ts';
 import type { Fetched } from '../../cache/stored-response.ts';
 import { Silence } from '../../messages/silence.ts';
+import type { Competitor } from '../../origins/slice-turns.ts';
 import type { ByteRange } from '../../semantics/ranges.ts';
-import type { Competitor } from './slice-turns.ts';
 
 /** Time without readers after which a download is paused, real ms. */
 const IDLE_MS = 2_000;

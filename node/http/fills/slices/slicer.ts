@@ -31,6 +31,7 @@ import { formatOf } from '../../formats/formats.ts';
 import { discard } from '../../origins/bodies.ts';
 import type { OriginResponse } from '../../origins/origin.ts';
 import { isVersion, rangeField, refusalOf, sized } from '../../origins/ranges.ts';
+import type { Reader } from '../../origins/slice-turns.ts';
 import { type Fields, firstOf } from '../../semantics/fields.ts';
 import { namedHashOf } from '../../semantics/named-content.ts';
 import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../../semantics/ranges.ts';
@@ -43,7 +44,6 @@ import { extentOf } from '../fill-request.ts';
 import { fieldsSelecting } from '../requests.ts';
 import { Download } from './download.ts';
 import { PausedDownloads } from './paused-downloads.ts';
-import type { Reader } from './slice-turns.ts';
 
 /** How long a version is not sliced after the origin has failed to send a range of it, real ms. */
 const RETIRED_MS = 10 * 60_000;

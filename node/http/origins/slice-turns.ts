@@ -1,13 +1,12 @@
 import { hash } from 'node:crypto';
-import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
-import { getOrCreate } from '../../../../protocol/core/maps.ts';
-import { memoized } from '../../../../protocol/core/memoized.ts';
-import { isDistress } from '../../../../protocol/core/origin-statuses.ts';
-import type { Clock } from '../../../../protocol/core/ports/clock.ts';
-import type { Fetched } from '../../cache/stored-response.ts';
-import { retryAfterMsOf } from '../../origins/background.ts';
-import { discard } from '../../origins/bodies.ts';
-import type { OriginResponse } from '../../origins/origin.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { getOrCreate } from '../../../protocol/core/maps.ts';
+import { memoized } from '../../../protocol/core/memoized.ts';
+import { isDistress } from '../../../protocol/core/origin-statuses.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { retryAfterMsOf } from './background.ts';
+import { discard } from './bodies.ts';
+import type { OriginResponse } from './origin.ts';
 
 // A client opens one connection, but its slices open several. An origin that limits connections, as `limit_conn` of nginx
 // does, would serve that client directly, and yet refuses the very slice that it waits for.
@@ -32,6 +31,10 @@ export interface Competitor {
   isExtra(): boolean;
   /** Resolves when it has left its connection, or will keep it. */
   giveWay(): Promise<void>;
+}
+
+interface Answered {
+  readonly response: OriginResponse;
 }
 
 const nameOf = ({ network, key }: Reader): string => `${network} ${key}`;
@@ -71,7 +74,7 @@ export class SliceTurns {
   }
 
   /** Sends the request for a slice in its turn. */
-  async sendSlice(reader: Reader, send: () => Promise<Fetched>): Promise<Fetched> {
+  async sendSlice<Fetched extends Answered>(reader: Reader, send: () => Promise<Fetched>): Promise<Fetched> {
     const isSerial = this.isSerial(reader);
     const earlier = this.#competitorsOf(reader);
     const ended = Promise.withResolvers<void>();
@@ -99,7 +102,7 @@ export class SliceTurns {
   }
 
   /** Sends a client's own request at once. Repeats it if the origin refuses it beside the slices of that reader. */
-  sendOwn(reader: Reader, send: () => Promise<Fetched>): Promise<Fetched> {
+  sendOwn<Fetched extends Answered>(reader: Reader, send: () => Promise<Fetched>): Promise<Fetched> {
     if (this.#competitorsOf(reader).length === 0) return send();
     return send().then(async (fetched) => {
       if (!isCrowded(fetched.response)) return fetched;
