@@ -69,8 +69,8 @@ async function start(keys: object, fieldsFor: (request: Request) => Field[]) {
   };
 }
 
-const announceIn = (ms: number, scheme = 'http') => {
-  const params = { url: `${scheme}://${STALE_HOST}/film.m3u8`, at: cluster.pop(NEAR).demandNow + ms };
+const announceIn = (ms: number, scheme = 'http', path = '/film.m3u8') => {
+  const params = { url: `${scheme}://${STALE_HOST}${path}`, at: cluster.pop(NEAR).demandNow + ms };
   return cluster.finish(announce.call(params, services[NEAR]!, CALL));
 };
 const listed = async () =>
@@ -137,6 +137,21 @@ describe('A film that is ready', () => {
     await cluster.wait(25_000);
     expect([(await listed())?.readyAt, await misses('http')]).toEqual([3, 0]);
   });
+});
+
+it('has all slices of a large file for the announced scheme, although clients have stored the other one', async () => {
+  await start({}, () => []);
+  cluster.origin.handler = undefined;
+  const path = `/game~${10 << 20}.zip`;
+  await get(FAR, path, []);
+  await get(NEIGHBOR, path, ['range', 'bytes=0-9']);
+  await announceIn(MINUTE_MS, 'https', path);
+  await cluster.wait(40_000);
+  expect(await listed()).toMatchObject({ readyAt: 3 });
+  for (const pop of POPS)
+    expect((await get(pop, path, ['x-forwarded-proto', 'https']))?.headers.get('cache-status')).toContain(
+      '; hit',
+    );
 });
 
 describe('A film that is not ready', () => {
