@@ -26,6 +26,16 @@ describe('FairQueue', () => {
     expect(granted).toEqual([0, 1, 4, 2, 5, 3]);
   });
 
+  it('lets a network hold a fixed share, but no more slots than there are', () => {
+    const queue = new FairQueue(4);
+    const granted: number[] = [];
+    const claims = [...'aaaabb'].map((network, at) => queue.claim(network, () => granted.push(at), 3));
+    expect([granted, queue.mostHeld]).toEqual([[0, 1, 2, 4], 3]);
+    claims[4]?.release();
+    claims[0]?.release();
+    expect(granted).toEqual([0, 1, 2, 4, 5, 3]);
+  });
+
   it('is empty after any history of claims', () => {
     const network = fc.constantFrom('a', 'b', 'c');
     const step = fc.tuple(fc.nat(30), fc.option(network, { freq: 2 }));
