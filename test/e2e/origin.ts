@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { freePort } from '../support/ports.ts';
+import { elapse } from '../support/real-time.ts';
 
 /** An origin that generates bodies from path and version, so that tests can check every byte. */
 export interface TestOrigin {
@@ -17,6 +18,8 @@ export interface TestOrigin {
   /** Paths, without a query, that get a 500. */
   readonly failing: Set<string>;
   down: boolean;
+  /** Time before each response, ms. */
+  delayMs: number;
   close(): Promise<void>;
 }
 
@@ -38,15 +41,17 @@ export async function startOrigin({ sendsDate = true } = {}): Promise<TestOrigin
     tags: new Map(),
     failing: new Set(),
     down: false,
+    delayMs: 0,
     close: async () => {
       server.closeAllConnections();
       server.close();
     },
   };
-  const server = createServer((request, response) => {
+  const server = createServer(async (request, response) => {
     const path = request.url ?? '/';
     response.sendDate = sendsDate;
     asked.set(path, (asked.get(path) ?? 0) + 1);
+    if (origin.delayMs > 0) await elapse(origin.delayMs, 'slowness');
     if (origin.down) {
       request.socket.destroy();
       return;

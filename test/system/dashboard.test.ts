@@ -200,6 +200,10 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
   });
 
   it('shows what the clients of a site have waited for at all PoPs', async () => {
+    // A prompt response of the origin would hide behind the delays of a busy machine.
+    origin.delayMs = 1_500;
+    await http({ url: `${cluster.pops[1]?.ready.http}/late`, headers: { host: HOST, cookie: 'a=1' } });
+    origin.delayMs = 0;
     await openView(page, '#/site/main');
     await shows('section', /What clients waited for.*in the last hour.*origin.*%.*presage advise/s);
   });
