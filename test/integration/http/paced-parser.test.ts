@@ -26,12 +26,13 @@ describe("Node's server", () => {
     const sent = paths.map((path) => `PUT ${path} HTTP/1.1\r\nHost: a\r\n\r\n`).join('');
     const received = await exchange(sent, ({ url }, response) => {
       most = Math.max(most, ++waiting);
-      startInTurn(response, () =>
+      const start = () =>
         setImmediate(() => {
           waiting -= 1;
           response.end(`<${url}>`);
-        }),
-      );
+        });
+      if (response.socket) start();
+      else startInTurn(response, start);
     });
     expect(received.match(/(?<=<)[^>]+/g)).toEqual([...paths, '/last']);
     expect(most).toBeLessThanOrEqual(64);
