@@ -16,20 +16,24 @@ interface Examined {
 
 /** Remembers the servers whose last tunnel has failed because of the outgoing proxy itself. */
 export class ProxyFaults {
-  readonly #byServer = new BoundedMap<string, string>(SERVERS_MAX);
+  readonly #denied = new BoundedMap<string, string>(SERVERS_MAX);
+  /** Faults that would have met any server. They end when the proxy answers for one. */
+  readonly #failed = new BoundedMap<string, string>(SERVERS_MAX);
   readonly close: () => void;
 
   constructor(proxy: Pick<OutgoingProxy, 'watchTunnels'> | undefined) {
-    const stop = proxy?.watchTunnels(({ host, port, fault }) => {
-      if (fault === undefined) this.#byServer.delete(`${host} ${port}`);
-      else this.#byServer.set(`${host} ${port}`, fault);
+    const stop = proxy?.watchTunnels(({ host, port, fault, isDenied }) => {
+      const server = `${host} ${port}`;
+      if (fault === undefined || isDenied) this.#failed.clear();
+      if (fault === undefined) this.#denied.delete(server);
+      else (isDenied ? this.#denied : this.#failed).set(server, fault);
     });
     this.close = () => stop?.();
   }
 
   /** Replaces the problems that blame an origin for a fault of the proxy with one for each such fault. */
   attribute(problems: readonly Problem[], { sites, failures }: Examined): Problem[] {
-    if (this.#byServer.size === 0) return [...problems];
+    if (this.#denied.size + this.#failed.size === 0) return [...problems];
     const unreached = failures
       .list()
       .flatMap(({ site, code = '' }) => (UNREACHED.includes(code) ? site : []));
@@ -37,7 +41,8 @@ export class ProxyFaults {
     const others = problems.flatMap((one) => {
       const fault = serversOf(one, sites, unreached)
         .flatMap((server) => URL.parse(server) ?? [])
-        .map((url) => this.#byServer.get(`${hostOf(url)} ${portOf(url)}`))
+        .map((url) => `${hostOf(url)} ${portOf(url)}`)
+        .map((server) => this.#failed.get(server) ?? this.#denied.get(server))
         .find(Boolean);
       if (!fault) return one;
       const [what = '', ...rest] = fault.split(': ');

@@ -56,9 +56,10 @@ export class ProxyError extends PresageError {
     super('ORIGIN_UNREACHABLE', message, { proxyStatus }, cause);
   }
 
-  /** Whether the proxy works, and has answered that it cannot reach the server. */
+  /** Whether the proxy has said that it cannot reach the server. Tinyproxy may reset the connection before that is read. */
   get isOfServer(): boolean {
-    return this.data.proxyStatus === 'destination_unavailable' && this.cause === undefined;
+    const cause = this.cause as NodeJS.ErrnoException | undefined;
+    return this.data.proxyStatus === 'destination_unavailable' && (!cause || cause.code === 'ECONNRESET');
   }
 }
 
@@ -67,6 +68,8 @@ export interface TunnelOutcome {
   readonly host: string;
   readonly port: number;
   readonly fault: string | undefined;
+  /** Whether the fault concerns only this server. */
+  readonly isDenied: boolean;
 }
 
 export const hostOf = ({ hostname }: URL): string => hostname.replace(/^\[|\]$/g, '');
@@ -116,13 +119,18 @@ export class OutgoingProxy {
 
   /** Returns a connection to a host. Throws `ORIGIN_UNREACHABLE`, `ORIGIN_SECRET`, or the reason of `signal`. */
   async tunnel(host: string, port: number, signal: AbortSignal): Promise<Socket> {
-    const report = (fault?: string) => this.#post('tunnels', { host, port, fault } satisfies TunnelOutcome);
+    const report = (fault?: string, isDenied = false) =>
+      this.#post('tunnels', { host, port, fault, isDenied } satisfies TunnelOutcome);
     try {
       const socket = await this.#open(`${isIPv6(host) ? `[${host}]` : host}:${port}`, signal);
       report();
       return socket;
     } catch (error) {
-      if (error instanceof ProxyError) report(error.isOfServer ? undefined : error.message);
+      if (error instanceof ProxyError)
+        report(
+          error.isOfServer ? undefined : error.message,
+          error.data.proxyStatus === 'http_request_denied',
+        );
       else if (signal.aborted && codeOf(signal.reason) === 'ORIGIN_TIMEOUT')
         // A proxy that has taken the connection may be waiting for the server.
         report(this.#isAccepting ? undefined : this.#failure('accepts no connection'));

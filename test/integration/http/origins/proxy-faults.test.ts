@@ -15,13 +15,15 @@ it('blames the proxy while it is down or refuses, and the origins once it cannot
     sites: { ofId: (id: string) => ({ origin: `http://${id}.test` }) as Site },
     failures: { list: () => [] },
   };
-  const down = ['a', 'b', 'direct'].map((site) => problem('ORIGIN_DOWN', `${site} is down`, null, site));
+  const down = ['a', 'b', 'reset', 'unasked', 'direct'].map((site) =>
+    problem('ORIGIN_DOWN', `${site} is down`, null, site),
+  );
   const shown = () => faults.attribute(down, pop).map(printProblem);
   // Each thread has an object of its own.
   const dial = (host: string) =>
     expect(new OutgoingProxy(settings).tunnel(host, 80, new AbortController().signal)).rejects.toThrow();
 
-  await Promise.all(['a.test', 'b.test'].map(dial));
+  await Promise.all(['a.test', 'b.test', 'reset.test', 'unasked.test'].map(dial));
   await expect
     .poll(shown)
     .toEqual([
@@ -30,12 +32,20 @@ it('blames the proxy while it is down or refuses, and the origins once it cannot
     ]);
 
   const server = createServer().on('connect', ({ url }, socket) =>
-    socket.end(`HTTP/1.1 ${url === 'a.test:80' ? 403 : 502} No\r\n\r\n`),
+    url === 'reset.test:80'
+      ? socket.destroy()
+      : socket.end(`HTTP/1.1 ${url === 'a.test:80' ? 403 : 502} No\r\n\r\n`),
   );
   await new Promise<void>((resolve) => server.listen(port, '127.0.0.1', resolve));
   onTestFinished(() => void server.close());
-  await Promise.all(['a.test', 'b.test'].map(dial));
+  await Promise.all(['a.test', 'b.test', 'reset.test'].map(dial));
   await expect
     .poll(shown)
-    .toEqual([expect.stringMatching(/CONNECT a.test:80 with 403: allow/), 'b is down', 'direct is down']);
+    .toEqual([
+      expect.stringMatching(/CONNECT a.test:80 with 403: allow/),
+      'b is down',
+      'reset is down',
+      'unasked is down',
+      'direct is down',
+    ]);
 });
