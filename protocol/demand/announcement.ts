@@ -20,7 +20,7 @@ const fields = {
 };
 const announcement = record({
   ...fields,
-  /** The schemes with which its URL was announced. Without any, each PoP takes that of most of its clients. */
+  /** The schemes with which its URL was announced. Each PoP adds that of most of its clients. */
   schemes: optional(rows(indexIn(SCHEMES), SCHEMES.length)),
 });
 

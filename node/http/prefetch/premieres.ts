@@ -184,10 +184,9 @@ export class Premieres {
     const site = any && this.#siteOf(any.replica);
     if (!site) return undefined;
     const { key } = any.replica;
-    const stated = schemes.length > 0 ? schemes : [undefined];
-    const overHttps = new Set(stated.map((scheme) => this.#deps.scheme.isHttps(site, scheme)));
+    const overHttps = this.#deps.scheme.forAnnounced(site, schemes);
     const file = { site, key, key16, isOfFilm: isPart || isPlaylist(key, any.headers) };
-    return { ...viewingOf(this.#deps, file, [...overHttps], replicas), site, responses: [any, ...others] };
+    return { ...viewingOf(this.#deps, file, overHttps, replicas), site, responses: [any, ...others] };
   }
 
   async #keepFresh(file: AnnouncedFile, pace: Pace): Promise<void> {

@@ -98,8 +98,8 @@ export class ReplicaFills {
   requestFor(site: Site, name: Pick<Resolved, 'key' | 'key16'>, options: Selection): SharedRequest {
     const { prefetcher, refresher, scheme } = this.#deps;
     const { isAnnounced: isNamed = false } = options;
-    const [stated] = isNamed ? refresher.announced.schemesOf(name.key16) : [];
-    const { isHttps = scheme.isHttps(site, stated) } = options;
+    const stated = isNamed ? refresher.announced.schemesOf(name.key16) : [];
+    const { isHttps = scheme.forAnnounced(site, stated)[0] === true } = options;
     const usual = options.variant ? [] : prefetcher.variants.fieldsFor(name.key);
     const ofClients = this.#context.repeated.fieldsForReplication(
       site,

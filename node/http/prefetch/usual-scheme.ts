@@ -18,6 +18,12 @@ export class UsualScheme {
     return stated === undefined ? this.#httpsLead > 0 : stated === 'https' && this.#servesHttps();
   }
 
+  /** Like `isHttps` for each scheme of an announcement. That of most clients counts too, and first, whatever was written. */
+  forAnnounced(site: Pick<Site, 'httpsRedirect'>, stated: readonly string[]): boolean[] {
+    const all = this.#httpsLead === 0 && stated.length > 0 ? stated : [undefined, ...stated];
+    return [...new Set(all.map((scheme) => this.isHttps(site, scheme)))];
+  }
+
   count(isHttps: boolean, times = 1): void {
     this.#httpsLead = Math.max(-LEAD_MAX, Math.min(LEAD_MAX, this.#httpsLead + (isHttps ? times : -times)));
   }

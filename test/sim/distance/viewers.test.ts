@@ -131,6 +131,15 @@ describe('A film that is ready', () => {
     expect([await misses('https'), await misses('http')]).toEqual([0, 0]);
   });
 
+  it('also has hits with the scheme of most clients, if another was announced', async () => {
+    await start({}, () => []);
+    for (const pop of POPS) await get(pop, '/other', ['x-forwarded-proto', 'https']);
+    await announceIn(MINUTE_MS, 'http');
+    await cluster.wait(25_000);
+    expect(await listed()).toMatchObject({ readyAt: 3 });
+    expect([await misses('https'), await misses('http')]).toEqual([0, 0]);
+  });
+
   it('may vary by a field that a rule fixes', async () => {
     await start({ requestHeaders: { 'user-agent': 'all' } }, () => [['vary', 'User-Agent']]);
     await announceIn(MINUTE_MS);
