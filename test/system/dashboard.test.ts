@@ -185,8 +185,9 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await page.reload();
     await shows('h2 >> nth=0', /^Gain/);
     await shows('h2 >> nth=1', /^Saved.*Clients got/s);
-    await shows('p.lead', /^[^.:]+\.$/);
-    await shows('section:has(p.lead)', /without replication.*PoPs sent each other/s);
+    await shows('p.lead', /^(?!.*[.:] ).*\.$/);
+    // Whether the gain reaches a percent depends on the speed of the machine.
+    await shows('section:has(p.lead) p.soft', /PoPs sent each other/);
     await shows('.urls tr', /cart&lt;b\?token=….*pop1.*500 from the origin/s);
     await page.getByRole('link', { name: 'All errors' }).click();
     await shows('h1', 'the most errors');
