@@ -145,6 +145,7 @@ export class Edge {
     this.knownUrls = reports.knownUrls;
     const exchanges = new Exchanges(context, clients);
     context.isStrained = () => exchanges.quotas.isStrained;
+    exchanges.quotas.spareTurns.isAlone = () => !context.deps.cluster?.hasPeers();
     context.spareTurn = (bytes) => exchanges.quotas.spareTurns.wait(bytes);
     this.witness = reports.witness;
     const admission = new Admission(options, {

@@ -223,9 +223,8 @@ export class Quotas {
         const delay = isShared ? undefined : this.#spend(network, 'bandwidth', bytes, waiter);
         if (!isLarge) return delay;
         const take = () => this.#turns.take(bytes);
-        const isStart = receivedBytes <= START_BYTES;
-        const turn = () =>
-          during(stopwatch, 'processor', isStart ? take() : this.spareTurns.wait(bytes).then(take));
+        const spare = () => (receivedBytes > START_BYTES ? this.spareTurns.wait(bytes) : undefined);
+        const turn = () => during(stopwatch, 'processor', spare()?.then(take) ?? take());
         return pause || delay ? Promise.all([pause, delay]).then(turn) : turn();
       },
       becomeStream: () => {

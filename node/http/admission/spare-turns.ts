@@ -9,18 +9,21 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
 // - The loop never idles while a piece waits, so the order costs no throughput. With spare time, a piece waits for one turn.
 // - A piece holds nothing while it waits for its source or its reader, so a slow one delays no other.
 // - No body starves: a piece goes anyway after the time that it would take at `LEAST_BYTES_PER_MS`.
+// - A PoP with peers holds nothing back. They count on its downloads, and would fetch late slices from the origin again.
 
 /** Bytes at the start of a response that never wait for a spare turn. A player begins with about as many. */
 export const START_BYTES = 2 * 1024 * 1024;
 /**
  * The rate that each body keeps: 4 Mbit/s. A piece of 1 MiB then waits about 2 s, which is well below the 5 s after which a
- * child or a collapsed request gives up on a silent source.
+ * collapsed request gives up on a silent source.
  */
 const LEAST_BYTES_PER_MS = 500;
 /** Length up to which a turn is spare, real ms. */
 const SPARE_MS = 1;
 
 export class SpareTurns {
+  /** Whether no other PoP may be waiting for the bytes of this one. */
+  isAlone = (): boolean => false;
   readonly #clock: Clock;
   readonly #yieldTurn: () => Promise<void>;
   /** In the order of `dueAt`, monotonic ms. */
@@ -31,8 +34,9 @@ export class SpareTurns {
     this.#yieldTurn = yieldTurn;
   }
 
-  /** Resolves when a piece of this size may go on. */
-  wait(bytes: number): Promise<void> {
+  /** Returns a promise if a piece of this size must wait. */
+  wait(bytes: number): Promise<void> | undefined {
+    if (!this.isAlone()) return undefined;
     const dueAt = this.#clock.monotonic() + bytes / LEAST_BYTES_PER_MS;
     const at = this.#waiting.findLastIndex((other) => other.dueAt <= dueAt) + 1;
     const { promise, resolve } = Promise.withResolvers<void>();

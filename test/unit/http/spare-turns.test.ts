@@ -9,9 +9,11 @@ function loop() {
   let next = Promise.withResolvers<void>();
   const clock = { now: () => now, monotonic: () => now, after: () => () => undefined };
   const turns = new SpareTurns(clock, () => next.promise);
+  turns.isAlone = () => true;
   const gone: string[] = [];
   return {
-    wait: (name: string, bytes = MIB) => void turns.wait(bytes).then(() => gone.push(name)),
+    turns,
+    wait: (name: string, bytes = MIB) => void turns.wait(bytes)?.then(() => gone.push(name)),
     /** Returns the pieces that go at the end of a turn. */
     async turn(ms: number) {
       const ended = next;
@@ -33,6 +35,12 @@ it('lets one piece go in each spare turn, and none in a busy one', async () => {
   expect([await turn(0.1), await turn(0.1), await turn(0.1)]).toEqual([['b'], ['c'], ['a']]);
   wait('d');
   expect(await turn(0.1)).toEqual(['d']);
+});
+
+it('holds nothing back once the PoP has peers', () => {
+  const { turns } = loop();
+  turns.isAlone = () => false;
+  expect(turns.wait(MIB)).toBeUndefined();
 });
 
 it('keeps 4 Mbit/s for each body if no turn is spare', async () => {

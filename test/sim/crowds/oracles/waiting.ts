@@ -50,17 +50,18 @@ function boundOf(evidence: Evidence, exchange: Exchange): number {
   if (exchange.visit.pop === setup.cutOff) ms += (others.length / 64) * wayMs(evidence, exchange);
   if (evidence.lacks(exchange, 'files', 'processor')) ms += SLACK_MS + others.length / FETCHES_PER_MS.short;
   if (evidence.lacks(exchange, 'processor'))
-    ms += (sum(others, (other) => weightOf(other, exchange)) * exchange.file.size) / BUSY_BYTES_PER_MS;
+    ms +=
+      (sum(others, (other) => weightOf(evidence, other, exchange)) * exchange.file.size) / BUSY_BYTES_PER_MS;
   return setup.originConnections === undefined
     ? ms
     : ms + connectionMs(evidence, exchange, setup.originConnections);
 }
 
-/** Returns how much another request may compete with a page on a busy processor. Only its start does so as an equal. */
-function weightOf({ visit, progress }: Exchange, page: Exchange): number {
+/** Returns how much another request may compete with a page on a busy processor. At a single PoP, only its start does so as an equal. */
+function weightOf({ setup }: Evidence, { visit, progress }: Exchange, page: Exchange): number {
   if (visit.file === PAGES) return 0;
   const takenBytes = progress.findLast(([at]) => at <= page.start)?.[1] ?? 0;
-  return takenBytes < START_BYTES ? 1 : LATER_BYTES_PER_MS / BUSY_BYTES_PER_MS;
+  return takenBytes < START_BYTES || setup.pops > 1 ? 1 : LATER_BYTES_PER_MS / BUSY_BYTES_PER_MS;
 }
 
 /** Returns how long other fetches may keep all connections to the origin. Only a download in slices can give way. */
