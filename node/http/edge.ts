@@ -145,7 +145,8 @@ export class Edge {
     this.knownUrls = reports.knownUrls;
     const exchanges = new Exchanges(context, clients);
     context.isStrained = () => exchanges.quotas.isStrained;
-    exchanges.quotas.spareTurns.isAlone = () => !context.deps.cluster?.hasPeers();
+    const isAlone = () => !context.deps.cluster?.hasPeers();
+    exchanges.quotas.spareTurns.isAlone = isAlone;
     context.spareTurn = (bytes) => exchanges.quotas.spareTurns.wait(bytes);
     this.witness = reports.witness;
     const admission = new Admission(options, {
@@ -202,6 +203,7 @@ export class Edge {
       memory,
       files,
       memoryBytes: memory.limit.max,
+      isAlone,
       isFront: (address) => clients.isFront(address),
       receive: (head, socket) => receive(parts, head, socket),
       handle: this.handle,

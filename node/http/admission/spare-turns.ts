@@ -9,7 +9,7 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
 // - The loop never idles while a piece waits, so the order costs no throughput. With spare time, a piece waits for one turn.
 // - A piece holds nothing while it waits for its source or its reader, so a slow one delays no other.
 // - No body starves: a piece goes anyway after the time that it would take at `LEAST_BYTES_PER_MS`.
-// - A PoP with peers holds nothing back. They count on its downloads, and would fetch late slices from the origin again.
+// - A PoP with peers holds nothing back. They read along with its downloads, so their viewers would stall too.
 
 /** Bytes at the start of a response that never wait for a spare turn. A player begins with about as many. */
 export const START_BYTES = 2 * 1024 * 1024;

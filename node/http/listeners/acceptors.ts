@@ -20,6 +20,8 @@ const LOCAL_ADDRESS = '127.0.0.1';
 /**
  * Connections that a listener accepts in one turn of the event loop. libuv accepts only one, however long turns take, so
  * with turns of 20 ms the 51st client of each second would wait in the backlog for ever longer.
+ *
+ * A PoP with peers stays at one. With eight, a cluster in a deep shortage pulls less from peers, and more from the origin.
  */
 const TURN_CONNECTIONS = 8;
 
@@ -31,7 +33,9 @@ interface Acceptor {
   secure: boolean;
 }
 
-interface AcceptorDeps {
+export interface AcceptorDeps {
+  /** Whether the PoP has no peers. Only the main thread knows that, and only its turns get long. */
+  readonly isAlone?: (() => boolean) | undefined;
   readonly accept: (socket: Socket, secure: boolean) => void;
   /** Reports a connection that could not be accepted, for example for lack of file descriptors. */
   readonly failed: (error: Error) => void;
@@ -83,7 +87,7 @@ export class Acceptors {
     };
     server.on('connection', (first) => {
       accept(first);
-      for (let count = 1; count < TURN_CONNECTIONS; count++) {
+      for (let count = 1; count < TURN_CONNECTIONS && this.#deps.isAlone?.(); count++) {
         const next = this.#waitingAt(server);
         if (!next) break;
         accept(next);

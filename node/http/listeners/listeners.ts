@@ -5,7 +5,7 @@ import { NodeServer, type NodeServerDeps } from '../http1/node-server.ts';
 import type { ServedConnection } from '../messages/served-connection.ts';
 import { declareTimeouts } from '../messages/timeouts.ts';
 import type { EdgeTls } from '../tls/certificates.ts';
-import { Acceptors } from './acceptors.ts';
+import { type AcceptorDeps, Acceptors } from './acceptors.ts';
 import { Connections, type ConnectionsDeps } from './connections.ts';
 import { FastPath, type FastPathDeps } from './fast-path.ts';
 import { type Handshake, type HandshakeDeps, tlsHandshake } from './handshake.ts';
@@ -20,7 +20,10 @@ export interface ListenerOptions {
   readonly maxConnections: number;
 }
 
-export type ListenerDeps = ConnectionsDeps & NodeServerDeps & Omit<FastPathDeps, 'slowPath'>;
+export type ListenerDeps = ConnectionsDeps &
+  NodeServerDeps &
+  Omit<FastPathDeps, 'slowPath'> &
+  Pick<AcceptorDeps, 'isAlone'>;
 
 /** Addresses and certificates, as plain data that can be sent to a thread. */
 export interface ListenerPlan {
@@ -70,6 +73,7 @@ export class Listeners {
 
   constructor({ clientTimeoutMs, maxConnections }: ListenerOptions, deps: ListenerDeps) {
     this.#acceptors = new Acceptors({
+      isAlone: deps.isAlone,
       accept: (socket, secure) => this.#proxyHeaders.read(socket, () => this.#admit(socket, secure)),
       failed: (error) => deps.metrics.count('errors_total', { code: codeOf(error) }),
     });

@@ -36,6 +36,7 @@ describe('Acceptors', () => {
       const accepted: Socket[] = [];
       const atTurnEnds = new Set<number>();
       const acceptors = new Acceptors({
+        isAlone: () => true,
         accept(socket) {
           accepted.push(socket);
           setImmediate(() => atTurnEnds.add(accepted.length));
