@@ -26,6 +26,8 @@ import { ParentLink, type ParentLinkDeps } from './parent-link.ts';
 
 /** Time that a parent may take beyond `originTimeout` to report a failure of the origin, real ms. */
 const PAUSE_MS = 120_000;
+/** How often parents are asked again after a response that is older than a purge. By then, they mostly know of it. */
+const REPEATS_MAX = 2;
 /** Errors of a parent's own request after which a client may still reach the origin directly. */
 const UNANSWERED = new Set(['ORIGIN_UNREACHABLE', 'ORIGIN_BUSY', 'ORIGIN_TLS']);
 
@@ -43,6 +45,16 @@ interface Asking extends ParentRequest {
 }
 
 type Answer = Omit<FromParent, 'sources'>;
+
+/**
+ * Whether a parent has stored another version than the one of which this PoP needs a part. Only the origin knows which is
+ * current. A client's own If-Range needs no such answer, because the client takes a whole file instead.
+ */
+const hasOtherVersion = ({ response, sharedForMs }: Answer, { headers, ownRange }: Asking): boolean =>
+  sharedForMs !== undefined &&
+  response.status !== 206 &&
+  !ownRange &&
+  firstOf(headers, 'if-range') !== undefined;
 
 /** Sends misses to parents. If one fails, before or during its response, the next one or the origin takes over. */
 export class ParentClient {
@@ -62,9 +74,10 @@ export class ParentClient {
   async fetch(pops: readonly PopId[], file: Resolved, request: Asking): Promise<FromParent | undefined> {
     const untried = [...pops];
     const sources: NamedPop[] = [];
-    const ask = (headers: Fields) => this.#askInTurn(untried, file, { ...request, headers }, sources);
-    const first = await ask(request.headers);
+    const first = await this.#askInTurn(untried, file, request, sources);
     if (!first) return undefined;
+    const ask = (headers: Fields) =>
+      this.#askInTurn(untried, file, { ...request, headers, ownRange: undefined }, sources);
     const response = continuedResponse(first.response, {
       clock: this.#deps.clock,
       isShareable: request.isShareable,
@@ -86,6 +99,7 @@ export class ParentClient {
     sources: NamedPop[],
   ): Promise<Answer | undefined> {
     const { metrics, tracer = NO_TRACER } = this.#deps;
+    let repeats = 0;
     for (let pop = untried.shift(); pop; pop = untried.shift()) {
       const link = this.#links.get(pop) ?? new ParentLink(pop, this.#deps);
       this.#links.set(pop, link);
@@ -103,7 +117,8 @@ export class ParentClient {
         metrics.count('shielded_requests_total', { outcome: 'answered' });
         const { status, body } = answer.response;
         // Go direct after a doubtful status. Background requests do so only after a denial, to obey the origin's pause.
-        if ((request.isBackground && !isDenial(status)) || !request.doubts(pop, status)) return answer;
+        const isDoubted = (!request.isBackground || isDenial(status)) && request.doubts(pop, status);
+        if (!isDoubted && !hasOtherVersion(answer, request)) return answer;
         body.destroy();
         sources.length = earlier;
         return undefined;
@@ -113,7 +128,10 @@ export class ParentClient {
         sources.length = earlier;
         if (request.signal.aborted) throw ABANDONED;
         metrics.count('shielded_requests_total', { outcome: error.code });
-        if (error.code === 'CONTENT_FENCED') return undefined;
+        if (error.code === 'CONTENT_FENCED') {
+          if (repeats++ === REPEATS_MAX) return undefined;
+          untried.unshift(pop);
+        }
         const isDirect = UNANSWERED.has(error.code);
         if (
           !request.isBackground &&
@@ -187,7 +205,7 @@ export class ParentClient {
     signal.addEventListener('abort', close);
     try {
       const head = await arriving.head();
-      if (!isUpToDate(link.pop) || this.#isOutdated(head, file, headers, sources))
+      if (!isUpToDate(link.pop) || this.#isOutdated(head, file, sources))
         throw new PresageError('CONTENT_FENCED');
       const { status, length, framed, sharedForMs } = head;
       const receivedAt = clock.now() - (sharedForMs ?? 0) / demand.speed;
@@ -212,11 +230,8 @@ export class ParentClient {
     }
   }
 
-  /** Whether this PoP knows of a purge, a write or a version that the parent did not know of. */
-  #isOutdated(head: ParentHead, file: Resolved, sent: Fields, sources: readonly NamedPop[]): boolean {
-    const { status, headers, fence, sharedForMs } = head;
-    // Distrust a parent's cached response that fails If-Range. Only the origin knows which version is current.
-    if (sharedForMs !== undefined && status !== 206 && firstOf(sent, 'if-range') !== undefined) return true;
+  /** Whether this PoP knows of a purge or a write that the parent did not know of. */
+  #isOutdated({ status, headers, fence }: ParentHead, file: Resolved, sources: readonly NamedPop[]): boolean {
     const pops = sources.map(({ pop }) => pop);
     return (
       !!fence && this.#deps.purges.covers(fence, { ...purgeableOf(file, headers, pops), status }) !== 'valid'
