@@ -1,6 +1,7 @@
 import { gzipSync } from 'node:zlib';
 import { ARRIVAL_ID, type Headers, pathOf } from '../history.ts';
 import { accepts, isSafe, rangeOf } from '../oracle/http.ts';
+import { ofPage } from './groups.ts';
 import { bodyOf, markOf, marksIn, NOBODY, withPicture } from './marks.ts';
 import { type Login, type Page, type Step, tagOf } from './plot.ts';
 import type { Arrival, Recording, Representation, Request } from './record.ts';
@@ -34,7 +35,7 @@ export function representationOf(
   request: Request,
   now: number,
 ): Representation {
-  const past = recording.plot.steps.filter((step) => step.page === page && step.at <= now);
+  const past = ofPage(recording.plot.steps, page).filter((step) => step.at <= now);
   const version = versionOf(recording, page, now);
   const isPrivate = past.findLast((step) => step.type === 'edit')?.isPrivate;
   const { guestStatus } = past.findLast((step) => step.type === 'admit') ?? page;

@@ -1,3 +1,4 @@
+import { ofPage } from './groups.ts';
 import { markOf, marksIn } from './marks.ts';
 import type { Page } from './plot.ts';
 import type { Arrival, Recording, Request } from './record.ts';
@@ -9,12 +10,12 @@ import type { Arrival, Recording, Request } from './record.ts';
 const GRACE_MS = 2_000;
 
 export const writesOf = ({ arrivals }: Recording, page: Page): Arrival[] =>
-  arrivals.filter((one) => one.page === page && one.request.method === 'PUT' && one.status === 200);
+  ofPage(arrivals, page).filter((one) => one.request.method === 'PUT' && one.status === 200);
 
 /** Counts the edits and the successful writes. */
 export const versionOf = (recording: Recording, page: Page, now: number): number =>
   [
-    ...recording.plot.steps.filter((step) => step.page === page && step.type === 'edit'),
+    ...ofPage(recording.plot.steps, page).filter((step) => step.type === 'edit'),
     ...writesOf(recording, page),
   ].filter(({ at }) => at <= now).length;
 
@@ -39,12 +40,11 @@ export function sessionOwnerOf(
 ): number | undefined {
   const session = sessionIn(headers.cookie);
   if (!session) return undefined;
-  const isForgotten = plot.steps.some(
-    (step) => step.page === page && step.type === 'forget' && session.since < step.at && step.at <= now,
+  const isForgotten = ofPage(plot.steps, page).some(
+    (step) => step.type === 'forget' && session.since < step.at && step.at <= now,
   );
-  const isReplaced = arrivals.some(
+  const isReplaced = ofPage(arrivals, page).some(
     (one) =>
-      one.page === page &&
       one.at + GRACE_MS < now &&
       changesSession(one) &&
       one.request.headers.cookie
@@ -82,9 +82,8 @@ export const accountOf = ({ headers }: Request): string =>
 export function isOverQuota({ arrivals }: Recording, page: Page, request: Request, now: number): boolean {
   const { quota } = page;
   if (!quota) return false;
-  const counted = arrivals.filter(
+  const counted = ofPage(arrivals, page).filter(
     (one) =>
-      one.page === page &&
       !one.fault &&
       now < one.at + quota.windowMs &&
       accountOf(one.request) === accountOf(request) &&

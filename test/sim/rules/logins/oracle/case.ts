@@ -1,5 +1,6 @@
 import { EXCHANGE_ID } from '../../history.ts';
 import { representationOf } from '../application.ts';
+import { grouped, ofPage } from '../groups.ts';
 import type { Page, Step } from '../plot.ts';
 import type { Arrival, Exchange, Recording, Representation } from '../record.ts';
 import { writesOf } from '../state.ts';
@@ -29,12 +30,15 @@ export interface Case extends Exchange {
   readonly direct: readonly Representation[];
 }
 
+const ofExchange = grouped(({ request }: Arrival) => request.headers[EXCHANGE_ID]);
+const ofType = grouped(({ type }: Step) => type);
+
 export function caseOf(recording: Recording, exchange: Exchange): Case {
   const { id, page, request, startedAt, endedAt } = exchange;
   const { plot, exchanges } = recording;
-  const steps = plot.steps.filter((step) => step.page === page && step.at <= endedAt);
-  const arrivals = recording.arrivals.filter((one) => one.page === page && one.at <= endedAt);
-  const caused = recording.arrivals.filter((one) => one.request.headers[EXCHANGE_ID] === id);
+  const steps = ofPage(plot.steps, page).filter((step) => step.at <= endedAt);
+  const arrivals = ofPage(recording.arrivals, page).filter((one) => one.at <= endedAt);
+  const caused = ofExchange(recording.arrivals, id);
   const changes = [...steps.filter(({ type }) => type !== 'visit'), ...writesOf(recording, page)]
     .map(({ at }) => at)
     .filter((at) => startedAt < at && at <= endedAt);
@@ -42,7 +46,7 @@ export function caseOf(recording: Recording, exchange: Exchange): Case {
     ...exchange,
     recording,
     steps,
-    others: exchanges.filter((one) => one.page === page && one !== exchange && one.startedAt <= endedAt),
+    others: ofPage(exchanges, page).filter((one) => one !== exchange && one.startedAt <= endedAt),
     arrivals,
     own: caused.filter(({ at }) => at <= endedAt),
     caused,
@@ -52,7 +56,7 @@ export function caseOf(recording: Recording, exchange: Exchange): Case {
 
 /** Returns the PoPs that have died by the end of the exchange. */
 export const deathsOf = ({ recording, endedAt }: Case): number[] =>
-  recording.plot.steps.flatMap((step) =>
+  ofType(recording.plot.steps, 'kill').flatMap((step) =>
     step.type === 'kill' && step.at <= endedAt + SLACK_MS ? [step.pop] : [],
   );
 
