@@ -4,7 +4,7 @@ import { type Problem, problem } from '../../protocol/core/problems.ts';
 import { fileRoutesOf, routesOf } from '../../protocol/sites/origins.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { SiteFailures } from '../admin/monitor/site-failures.ts';
-import { hostOf, type OutgoingProxy, portOf } from '../platform/outgoing-proxy.ts';
+import { hostOf, type OutgoingProxy, type ProxyFault, portOf } from '../platform/outgoing-proxy.ts';
 
 const SERVERS_MAX = 4_096;
 const UNREACHED = ['ORIGIN_UNREACHABLE', 'ORIGIN_TIMEOUT'];
@@ -16,9 +16,9 @@ interface Examined {
 
 /** Remembers the servers whose last tunnel has failed because of the outgoing proxy itself. */
 export class ProxyFaults {
-  readonly #denied = new BoundedMap<string, string>(SERVERS_MAX);
+  readonly #denied = new BoundedMap<string, ProxyFault>(SERVERS_MAX);
   /** Faults that would have met any server. They end when the proxy answers for one. */
-  readonly #failed = new BoundedMap<string, string>(SERVERS_MAX);
+  readonly #failed = new BoundedMap<string, ProxyFault>(SERVERS_MAX);
   readonly close: () => void;
 
   constructor(proxy: Pick<OutgoingProxy, 'watchTunnels'> | undefined) {
@@ -45,8 +45,7 @@ export class ProxyFaults {
         .map((server) => this.#failed.get(server) ?? this.#denied.get(server))
         .find(Boolean);
       if (!fault) return one;
-      const [what = '', ...rest] = fault.split(': ');
-      const remedy = rest.join(': ');
+      const { what, remedy } = fault;
       causes.set(what, problem('PROXY_FAILING', what, remedy));
       // The site fails all the same, and `status` begins with that.
       return one.code === 'SITE_FAILING' ? { ...one, what: `${one.what}, because ${what}`, remedy } : [];

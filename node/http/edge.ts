@@ -145,9 +145,6 @@ export class Edge {
     this.knownUrls = reports.knownUrls;
     const exchanges = new Exchanges(context, clients);
     context.isStrained = () => exchanges.quotas.isStrained;
-    const isAlone = () => !context.deps.cluster?.hasPeers();
-    exchanges.quotas.spareTurns.isAlone = isAlone;
-    context.spareTurn = (bytes) => exchanges.quotas.spareTurns.wait(bytes);
     this.witness = reports.witness;
     const admission = new Admission(options, {
       clock,
@@ -203,7 +200,7 @@ export class Edge {
       memory,
       files,
       memoryBytes: memory.limit.max,
-      isAlone,
+      isAlone: context.isAlone,
       isFront: (address) => clients.isFront(address),
       receive: (head, socket) => receive(parts, head, socket),
       handle: this.handle,

@@ -46,7 +46,7 @@ const announcesStream = (request: EdgeRequest): boolean =>
 /** The part of the context that exchanges need. Each HTTP thread has its own. */
 export interface ExchangeContext
   extends Pick<EdgeContext, 'options'>,
-    Partial<Pick<EdgeContext, 'hintedAt'>> {
+    Partial<Pick<EdgeContext, 'hintedAt' | 'spareTurns'>> {
   readonly limits: Pick<EdgeContext['limits'], 'head'>;
   readonly deps: QuotaDeps & Pick<EdgeContext['deps'], 'demand' | 'leaseIssuer'>;
 }
@@ -63,7 +63,7 @@ export class Exchanges {
     const { options, deps } = context;
     this.#context = context;
     this.#clients = clients;
-    this.quotas = new Quotas(options.quotas, deps);
+    this.quotas = new Quotas(options.quotas, deps, context.spareTurns);
   }
 
   get inProgress(): readonly OpenExchange[] {

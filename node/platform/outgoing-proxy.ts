@@ -50,10 +50,18 @@ export interface ProxyLogin {
   accepted(): void;
 }
 
+export interface ProxyFault {
+  readonly what: string;
+  readonly remedy: string;
+}
+
 /** Ends a connection to which the proxy has not agreed. The message says what to do. */
 export class ProxyError extends PresageError {
-  constructor(message: string, proxyStatus: string, cause?: unknown) {
-    super('ORIGIN_UNREACHABLE', message, { proxyStatus }, cause);
+  readonly fault: ProxyFault;
+
+  constructor(fault: ProxyFault, proxyStatus: string, cause?: unknown) {
+    super('ORIGIN_UNREACHABLE', `${fault.what}: ${fault.remedy}`, { proxyStatus }, cause);
+    this.fault = fault;
   }
 
   /** Whether the proxy has said that it cannot reach the server. Tinyproxy may reset the connection before that is read. */
@@ -63,11 +71,11 @@ export class ProxyError extends PresageError {
   }
 }
 
-/** How a request for a tunnel has ended. `fault` is the message of a `ProxyError` for which the server is not to blame. */
+/** How a request for a tunnel has ended. It has a `fault` only if the server is not to blame. */
 export interface TunnelOutcome {
   readonly host: string;
   readonly port: number;
-  readonly fault: string | undefined;
+  readonly fault: ProxyFault | undefined;
   /** Whether the fault concerns only this server. */
   readonly isDenied: boolean;
 }
@@ -119,7 +127,7 @@ export class OutgoingProxy {
 
   /** Returns a connection to a host. Throws `ORIGIN_UNREACHABLE`, `ORIGIN_SECRET`, or the reason of `signal`. */
   async tunnel(host: string, port: number, signal: AbortSignal): Promise<Socket> {
-    const report = (fault?: string, isDenied = false) =>
+    const report = (fault?: ProxyFault, isDenied = false) =>
       this.#post('tunnels', { host, port, fault, isDenied } satisfies TunnelOutcome);
     try {
       const socket = await this.#open(`${isIPv6(host) ? `[${host}]` : host}:${port}`, signal);
@@ -127,10 +135,7 @@ export class OutgoingProxy {
       return socket;
     } catch (error) {
       if (error instanceof ProxyError)
-        report(
-          error.isOfServer ? undefined : error.message,
-          error.data.proxyStatus === 'http_request_denied',
-        );
+        report(error.isOfServer ? undefined : error.fault, error.data.proxyStatus === 'http_request_denied');
       else if (signal.aborted && codeOf(signal.reason) === 'ORIGIN_TIMEOUT')
         // A proxy that has taken the connection may be waiting for the server.
         report(this.#isAccepting ? undefined : this.#failure('accepts no connection'));
@@ -152,13 +157,13 @@ export class OutgoingProxy {
       return this.#open(target, signal, false);
     const remedy = login === undefined ? 'set proxy.secret' : 'correct the file of proxy.secret';
     throw new ProxyError(
-      `the proxy demands another login (status ${status}): ${remedy}`,
+      { what: `the proxy demands another login (status ${status})`, remedy },
       'proxy_configuration_error',
     );
   }
 
-  #failure(how: string): string {
-    return `the proxy ${this.url.origin} ${how}: check it, and proxy.url`;
+  #failure(how: string): ProxyFault {
+    return { what: `the proxy ${this.url.origin} ${how}`, remedy: 'check it, and proxy.url' };
   }
 
   #listen(topic: Topic, receive: (message: unknown) => void): () => void {
@@ -269,9 +274,12 @@ const lookUpProxy: LookupFunction = (host, { all }, done) => {
 function refusalOf(status: number, target: string): ProxyError {
   const what = `the proxy answers CONNECT ${target} with ${status}`;
   return status >= 500
-    ? new ProxyError(`${what}, so it cannot reach that server`, 'destination_unavailable')
+    ? new ProxyError(
+        { what: `${what}, so it cannot reach that server`, remedy: 'check the server' },
+        'destination_unavailable',
+      )
     : new ProxyError(
-        `${what}: allow tunnels to that host and port there, or add the host to proxy.except`,
+        { what, remedy: 'allow tunnels to that host and port there, or add the host to proxy.except' },
         'http_request_denied',
       );
 }

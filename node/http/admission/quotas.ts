@@ -15,7 +15,7 @@ import type { Client } from './client.ts';
 import { FetchQueue, type FetchQueueDeps, QUEUED_MAX } from './fetch-queue.ts';
 import type { SharedBuckets } from './rule-buckets.ts';
 import { RuleLimits } from './rule-limits.ts';
-import { SpareTurns, START_BYTES } from './spare-turns.ts';
+import { type SpareTurns, START_BYTES } from './spare-turns.ts';
 import { Turns } from './turns.ts';
 
 // Quotas keep one client network from starving the others. A hit from memory is cheap, and is not counted. Any other
@@ -124,7 +124,7 @@ export class Quotas {
   /** The limits that rules set. They apply to hits too. */
   readonly ofRules: RuleLimits;
   readonly fetches: FetchQueue;
-  readonly spareTurns: SpareTurns;
+  readonly #spareTurns: SpareTurns | undefined;
   readonly #deps: QuotaDeps;
   readonly #limits: Readonly<Record<keyof QuotaOptions, Limit>>;
   readonly #inFlight = new Map<string, number>();
@@ -138,7 +138,7 @@ export class Quotas {
   #writes = 0;
   #rejections = 0;
 
-  constructor(options: QuotaOptions, deps: QuotaDeps) {
+  constructor(options: QuotaOptions, deps: QuotaDeps, spareTurns?: SpareTurns) {
     const { metrics, clock } = deps;
     const rate = (name: RateName) =>
       declareLimit(metrics, `client.${name}`, {
@@ -148,7 +148,7 @@ export class Quotas {
     this.#deps = deps;
     this.ofRules = new RuleLimits(clock);
     this.#turns = new Turns(clock, deps.yieldTurn, TURN_BYTES);
-    this.spareTurns = new SpareTurns(clock, deps.yieldTurn);
+    this.#spareTurns = spareTurns;
     const isExhausted = () => deps.memory.isExhausted;
     // Check memory again before each fetch, because a burst is admitted before it allocates any.
     this.fetches = new FetchQueue(
@@ -223,7 +223,7 @@ export class Quotas {
         const delay = isShared ? undefined : this.#spend(network, 'bandwidth', bytes, waiter);
         if (!isLarge) return delay;
         const take = () => this.#turns.take(bytes);
-        const spare = () => (receivedBytes > START_BYTES ? this.spareTurns.wait(bytes) : undefined);
+        const spare = () => (receivedBytes > START_BYTES ? this.#spareTurns?.wait(bytes) : undefined);
         const turn = () => during(stopwatch, 'processor', spare()?.then(take) ?? take());
         return pause || delay ? Promise.all([pause, delay]).then(turn) : turn();
       },

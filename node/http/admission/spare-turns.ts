@@ -6,7 +6,7 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
 // Ten downloads each have a new piece, and a page is requested. While the loop has work, no piece moves. Then one does, and
 // the next once that work is done too. At each of its steps, the page thus waits for one piece instead of ten.
 //
-// - The loop never idles while a piece waits, so the order costs no throughput. With spare time, a piece waits for one turn.
+// - With spare time, a piece waits for one turn. Without it, last bytes pay for the first ones, and come later.
 // - A piece holds nothing while it waits for its source or its reader, so a slow one delays no other.
 // - No body starves: a piece goes anyway after the time that it would take at `LEAST_BYTES_PER_MS`.
 // - A PoP with peers holds nothing back. They read along with its downloads, so their viewers would stall too.
@@ -22,21 +22,22 @@ const LEAST_BYTES_PER_MS = 500;
 const SPARE_MS = 1;
 
 export class SpareTurns {
-  /** Whether no other PoP may be waiting for the bytes of this one. */
-  isAlone = (): boolean => false;
   readonly #clock: Clock;
   readonly #yieldTurn: () => Promise<void>;
+  readonly #isAlone: () => boolean;
   /** In the order of `dueAt`, monotonic ms. */
   readonly #waiting: { readonly dueAt: number; readonly resolve: () => void }[] = [];
 
-  constructor(clock: Clock, yieldTurn: () => Promise<void>) {
+  /** @param isAlone whether no other PoP may be waiting for the bytes of this one */
+  constructor(clock: Clock, yieldTurn: () => Promise<void>, isAlone: () => boolean) {
     this.#clock = clock;
     this.#yieldTurn = yieldTurn;
+    this.#isAlone = isAlone;
   }
 
   /** Returns a promise if a piece of this size must wait. */
   wait(bytes: number): Promise<void> | undefined {
-    if (!this.isAlone()) return undefined;
+    if (!this.#isAlone()) return undefined;
     const dueAt = this.#clock.monotonic() + bytes / LEAST_BYTES_PER_MS;
     const at = this.#waiting.findLastIndex((other) => other.dueAt <= dueAt) + 1;
     const { promise, resolve } = Promise.withResolvers<void>();

@@ -285,7 +285,7 @@ export class Fills {
       isOwnRequest: isOwnRequest(request),
       waiters: new Waiters(deps.clock, requester, () => this.#placeWithoutClient(fill, request)),
       lock: lock ?? new Lock(deps.clock, options.collapseTimeoutMs),
-      pace: pace && ((bytes) => pace(bytes).then(() => this.#context.spareTurn(bytes))),
+      pace: pace && ((bytes) => pace(bytes).then(() => this.#context.spareTurns.wait(bytes))),
       joinable: this.#running,
       chooseRoute,
       run,

@@ -4,12 +4,15 @@ import { SpareTurns } from '../../../node/http/admission/spare-turns.ts';
 const MIB = 1024 * 1024;
 
 /** Returns spare turns whose event loop the test turns by hand. */
-function loop() {
+function loop(isAlone = true) {
   let now = 0;
   let next = Promise.withResolvers<void>();
   const clock = { now: () => now, monotonic: () => now, after: () => () => undefined };
-  const turns = new SpareTurns(clock, () => next.promise);
-  turns.isAlone = () => true;
+  const turns = new SpareTurns(
+    clock,
+    () => next.promise,
+    () => isAlone,
+  );
   const gone: string[] = [];
   return {
     turns,
@@ -38,8 +41,7 @@ it('lets one piece go in each spare turn, and none in a busy one', async () => {
 });
 
 it('holds nothing back once the PoP has peers', () => {
-  const { turns } = loop();
-  turns.isAlone = () => false;
+  const { turns } = loop(false);
   expect(turns.wait(MIB)).toBeUndefined();
 });
 
