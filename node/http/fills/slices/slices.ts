@@ -140,7 +140,8 @@ export class Slices {
         this.#cache.partialReply(exchange, { kind: 'hit' }) ??
         this.#passRange(exchange, head, file, 'growing')
       );
-    if (needsSlices && isSmall) {
+    // A passed range needs this PoP's own way to the origin, while a slice can come through a parent.
+    if (needsSlices && isSmall && !context.deps.fetchTimes.isFailing(resolved.site.id)) {
       const lacking = file.size > HUGE_BYTES ? await reader.lacking(wanted) : [];
       if (lacking.filter((slice) => this.#isFirstRead(slice)).length > 0)
         return this.#passRange(exchange, head, file, 'small-range');

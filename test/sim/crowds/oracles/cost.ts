@@ -153,7 +153,7 @@ function ofRepetition(evidence: Evidence, target: Target): Finding | undefined {
   if (!isKept(evidence, target)) return undefined;
   for (const [pop, fetches] of Map.groupBy(forClients(evidence, target), (fetch) => fetch.pop)) {
     const [repeated, allowed] = evidence.isSliced(target.file)
-      ? [repeatedBytes(fetches), repeatableBytes(fetches)]
+      ? [repeatedBytes(fetches), repeatableBytes(fetches, evidence.exchangesOf(target))]
       : [bytesAfterWhole(fetches, evidence.exchangesOf(target)), 0];
     const most = allowed + auditedBytes(evidence, target);
     const detail = `${inMib(repeated)} again to PoP ${pop}, above ${inMib(most)}`;
@@ -172,9 +172,12 @@ function repeatedBytes(fetches: readonly Fetch[]): number {
 }
 
 /** A response that is closed loses what is in flight, and the range of a client is passed on before its slices are fetched. */
-function repeatableBytes(fetches: readonly Fetch[]): number {
+function repeatableBytes(fetches: readonly Fetch[], exchanges: readonly Exchange[]): number {
   const refused = fetches.filter(({ fault }) => fault === 'crowded');
+  // After two failures, each reader makes its last attempt for a slice alone.
+  const alone = fetches.filter(({ fault }) => fault).length > 1 ? exchanges.length * MIB : 0;
   return (
+    alone +
     sum(fetches, (fetch) => {
       const { status, offset, bytes, length, edition, fault } = fetch;
       // If the origin refuses slices beside a client's own response, the client reads all of that.
@@ -185,7 +188,8 @@ function repeatableBytes(fetches: readonly Fetch[]): number {
         offset % MIB <= 32 * KIB && ((offset + length) % MIB === 0 || offset + length === edition?.size);
       const ofRange = status === 206 && !(isSlice && length <= MIB && length > 64 * KIB) ? EDGE_BYTES : 0;
       return Math.min(bytes, ofRange + (bytes < length ? IN_FLIGHT_BYTES + SKIPPED_BYTES : 0));
-    }) + MIB
+    }) +
+    MIB
   );
 }
 
@@ -202,7 +206,9 @@ function bytesAfterWhole(fetches: readonly Fetch[], exchanges: readonly Exchange
     storedAt,
     ...exchanges.map(({ start, head, end }) => (start < storedAt ? (head?.at ?? end) : 0)),
   );
-  return sum(fetches, ({ start, bytes }) => (start > decidedUntil ? bytes : 0));
+  // A range from the last byte on asks whether the file has grown.
+  const isCheck = ({ offset, edition }: Fetch) => offset + 1 === edition?.size;
+  return sum(fetches, (fetch) => (fetch.start > decidedUntil && !isCheck(fetch) ? fetch.bytes : 0));
 }
 
 function fromPeersAtMost(evidence: Evidence, target: Target, pop: number): number {

@@ -1,5 +1,5 @@
 import { editionFor } from '../editions.ts';
-import { type Exchange, overlap, revisionsOf } from '../history.ts';
+import { type Exchange, type Fetch, overlap, revisionsOf } from '../history.ts';
 import { KIB, PAGES } from '../plot.ts';
 import { about, type Evidence, type Finding, inSeconds, sum } from './evidence.ts';
 
@@ -132,6 +132,14 @@ function isCutOff(evidence: Evidence, exchange: Exchange): boolean {
       // A range or a condition is passed on unless the response to it can be stored.
       (!evidence.isSliced(file) && (read.range ?? condition) !== undefined) ||
       evidence.during(exchange, ['crash'], 60_000).length > 0 ||
+      lacksParent(evidence, exchange) ||
       evidence.lacks(exchange, 'memory'))
   );
+}
+
+/** Whether no PoP has reached the origin since an outage. One that the origin has failed is no parent until then. */
+function lacksParent(evidence: Evidence, { start }: Exchange): boolean {
+  const outage = evidence.during({ start: 0, end: start }, ['outage']).at(-1);
+  const isSuccess = (fetch: Fetch) => !fetch.fault && fetch.start + AFTERMATH_MS < start;
+  return !!outage && !evidence.history.fetches.some((fetch) => fetch.start >= outage.end && isSuccess(fetch));
 }
