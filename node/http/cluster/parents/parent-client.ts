@@ -38,7 +38,7 @@ export interface ParentClientDeps extends ParentLinkDeps, Pick<World, 'metrics' 
 }
 
 interface Asking extends ParentRequest {
-  /** Whether this PoP's own way to the origin fails, so that the request waits for a parent that is full. */
+  /** Whether this PoP's own way to the origin fails. The request then waits for a parent that is full, and takes any answer. */
   readonly needsParent: boolean;
   /** Whether the request should go directly after a parent has got this status. */
   doubts(pop: PopId, status: number): boolean;
@@ -116,6 +116,7 @@ export class ParentClient {
         );
         metrics.count('shielded_requests_total', { outcome: 'answered' });
         const { status, body } = answer.response;
+        if (request.needsParent) return answer;
         // Go direct after a doubtful status. Background requests do so only after a denial, to obey the origin's pause.
         const isDoubted = (!request.isBackground || isDenial(status)) && request.doubts(pop, status);
         if (!isDoubted && !hasOtherVersion(answer, request)) return answer;

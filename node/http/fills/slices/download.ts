@@ -47,6 +47,7 @@ export class Download implements Competitor {
   readonly silence: Silence;
   #cancelIdle: (() => void) | undefined;
   #isPaused = false;
+  #isGivingWay = false;
   /** Called after each cut. */
   readonly #watchers = new Set<() => void>();
 
@@ -78,7 +79,7 @@ export class Download implements Competitor {
 
   /** Whether a range is part of the response, and comes after those that were cut. */
   contains({ start, end }: ByteRange): boolean {
-    return this.isOpen && start >= this.#last.end && end <= this.#options.range.end;
+    return this.isOpen && !this.#isGivingWay && start >= this.#last.end && end <= this.#options.range.end;
   }
 
   /** Whether a range will arrive because its client keeps reading. */
@@ -163,11 +164,11 @@ export class Download implements Competitor {
     return this.#options.owner?.signal?.aborted === true && !this.fetched.response.body.destroyed;
   }
 
-  /** Gives up the connection of an abandoned response, once the ranges that were cut have been read. */
+  /** Gives up the connection of an abandoned response, once the ranges that were cut have been read. Cuts no more. */
   async giveWay(): Promise<void> {
-    const last = this.#last;
-    await last.read;
-    if (last === this.#last) this.#close();
+    this.#isGivingWay = true;
+    await this.#last.read;
+    this.#close();
   }
 
   #close(): void {

@@ -111,7 +111,9 @@ function ofTotal(evidence: Evidence, target: Target): Finding | undefined {
   const { pops, site } = evidence.setup;
   const fetches = forClients(evidence, target);
   const throughParent = pops > 1 && site.shield !== 'off' ? PARENT_WINDOW_BYTES + AHEAD_BYTES : 0;
-  const attempts = 1 + changesOf(evidence, target) + fetches.filter(({ fault }) => fault).length;
+  // Slices that were read ahead may be evicted before their turn.
+  const evictions = evidence.mayEvict && evidence.isSliced(target.file) ? 1 : 0;
+  const attempts = 1 + evictions + changesOf(evidence, target) + fetches.filter(({ fault }) => fault).length;
   const needed = sum(evidence.exchangesOf(target), (exchange) =>
     neededFor(evidence, exchange, throughParent),
   );
@@ -229,9 +231,9 @@ function pulledAtMost(evidence: Evidence, target: Target): number {
   const size = largestSizeOf(evidence, target);
   const editions =
     target.file.validator === 'none' ? evidence.fetchesOf(target).length : 1 + changesOf(evidence, target);
-  // The slices that are being pulled ahead of a client are given up when it leaves.
+  // What is being pulled for a client is given up when it leaves.
   const left = evidence.exchangesOf(target).filter(({ ending }) => ending === 'left').length;
-  const abandoned = evidence.isSliced(target.file) ? left * AHEAD_BYTES : 0;
+  const abandoned = left * (evidence.isSliced(target.file) ? AHEAD_BYTES : size);
   return editions * (size + Math.min(size, evidence.setup.pops > 2 ? 2 * MIB : 0)) + abandoned;
 }
 
