@@ -97,8 +97,6 @@ export interface PeerFill {
 /** A GET that a fill leaves to its parents. */
 export interface ParentRequest extends Pick<ChildRequest, 'path' | 'headers' | 'isBackground'> {
   readonly stripped?: Stripped | undefined;
-  /** See `FillRequest.ownRange`. */
-  readonly ownRange?: Fields | undefined;
   readonly requester: Requester;
   readonly source: Replica['source'];
   readonly signal: Signal;

@@ -26,7 +26,7 @@ import { ParentLink, type ParentLinkDeps } from './parent-link.ts';
 
 /** Time that a parent may take beyond `originTimeout` to report a failure of the origin, real ms. */
 const PAUSE_MS = 120_000;
-/** How often parents are asked again after a response that is older than a purge. By then, they mostly know of it. */
+/** How often a PoP that needs its parent asks again after a response that is older than a purge. */
 const REPEATS_MAX = 2;
 /** Errors of a parent's own request after which a client may still reach the origin directly. */
 const UNANSWERED = new Set(['ORIGIN_UNREACHABLE', 'ORIGIN_BUSY', 'ORIGIN_TLS']);
@@ -46,15 +46,9 @@ interface Asking extends ParentRequest {
 
 type Answer = Omit<FromParent, 'sources'>;
 
-/**
- * Whether a parent has stored another version than the one of which this PoP needs a part. Only the origin knows which is
- * current. A client's own If-Range needs no such answer, because the client takes a whole file instead.
- */
-const hasOtherVersion = ({ response, sharedForMs }: Answer, { headers, ownRange }: Asking): boolean =>
-  sharedForMs !== undefined &&
-  response.status !== 206 &&
-  !ownRange &&
-  firstOf(headers, 'if-range') !== undefined;
+/** Whether a parent has stored another version than the one asked for. Only the origin knows which is current. */
+const hasOtherVersion = ({ response, sharedForMs }: Answer, { headers }: Asking): boolean =>
+  sharedForMs !== undefined && response.status !== 206 && firstOf(headers, 'if-range') !== undefined;
 
 /** Sends misses to parents. If one fails, before or during its response, the next one or the origin takes over. */
 export class ParentClient {
@@ -74,10 +68,9 @@ export class ParentClient {
   async fetch(pops: readonly PopId[], file: Resolved, request: Asking): Promise<FromParent | undefined> {
     const untried = [...pops];
     const sources: NamedPop[] = [];
-    const first = await this.#askInTurn(untried, file, request, sources);
+    const ask = (headers: Fields) => this.#askInTurn(untried, file, { ...request, headers }, sources);
+    const first = await ask(request.headers);
     if (!first) return undefined;
-    const ask = (headers: Fields) =>
-      this.#askInTurn(untried, file, { ...request, headers, ownRange: undefined }, sources);
     const response = continuedResponse(first.response, {
       clock: this.#deps.clock,
       isShareable: request.isShareable,
@@ -130,7 +123,7 @@ export class ParentClient {
         if (request.signal.aborted) throw ABANDONED;
         metrics.count('shielded_requests_total', { outcome: error.code });
         if (error.code === 'CONTENT_FENCED') {
-          if (repeats++ === REPEATS_MAX) return undefined;
+          if (!request.needsParent || repeats++ === REPEATS_MAX) return undefined;
           untried.unshift(pop);
         }
         const isDirect = UNANSWERED.has(error.code);
