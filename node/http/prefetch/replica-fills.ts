@@ -3,6 +3,7 @@ import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import { sizeClassOf } from '../../../protocol/core/math/size-class.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { isSizeOfHead, type Slice, type SlicedFile, sliceOf } from '../../../protocol/core/slices.ts';
@@ -160,7 +161,9 @@ export class ReplicaFills {
     // Stop at a response without a lifetime, because clients would wait for the origin all the same.
     if (!stored || (stored.lifetimeMs === 0 && !isAnnounced)) return undefined;
     const { file } = stored;
-    if (file && bytes > stored.replica.size) await (await readerOf(file))?.copy(Math.min(bytes, file.size));
+    // Compare classes, because a plan rounds the size of a head up.
+    if (file && sizeClassOf(bytes) > sizeClassOf(stored.replica.size))
+      await (await readerOf(file))?.copy(Math.min(bytes, file.size));
     prefetcher.fetched(outgoing.resolved, stored.replica, options.withParts);
     refresher.watch(stored, deps.demand.now());
     return replica;

@@ -9,6 +9,8 @@ const FAILED_ONCE = [
   1798663811,
   // The rules change while a client revalidates its own variant.
   894277321,
+  // A plan names the head of a huge file, whose first slice no client reads.
+  110096,
 ];
 const SEEDS = [...USUAL_SEEDS, ...FAILED_ONCE];
 const FEATURES = [
