@@ -12,10 +12,12 @@ const AHEAD_BYTES = 8 * MIB;
 const PARENT_WINDOW_BYTES = 8 * MIB;
 /** What is lost on the way when a PoP closes a response: a socket's window, and a part of a slice. */
 const IN_FLIGHT_BYTES = 2 * MIB;
-/** What a PoP discards of an open response to save a request, if it already has those slices. */
+/** What a PoP discards of an open response to save a request. Another reader may want those slices later. */
 const SKIPPED_BYTES = 2 * MIB;
 /** The slices at both ends of a range, of which the client has wanted only a part. */
 const EDGE_BYTES = 2 * MIB + 32 * KIB;
+/** Time after which the cache lock lets a waiting request through, ms. */
+const LOCK_MS = 5_000;
 /** Heads, manifests and signatures that PoPs exchange for a request and for a MiB. */
 const MESSAGE_BYTES = 8 * KIB;
 
@@ -189,7 +191,8 @@ function repeatableBytes(fetches: readonly Fetch[], exchanges: readonly Exchange
       const isSlice =
         offset % MIB <= 32 * KIB && ((offset + length) % MIB === 0 || offset + length === edition?.size);
       const ofRange = status === 206 && !(isSlice && length <= MIB && length > 64 * KIB) ? EDGE_BYTES : 0;
-      return Math.min(bytes, ofRange + (bytes < length ? IN_FLIGHT_BYTES + SKIPPED_BYTES : 0));
+      const skipped = bytes < length || length > MIB ? SKIPPED_BYTES : 0;
+      return Math.min(bytes, ofRange + skipped + (bytes < length ? IN_FLIGHT_BYTES : 0));
     }) +
     MIB
   );
@@ -221,7 +224,12 @@ function fromPeersAtMost(evidence: Evidence, target: Target, pop: number): numbe
   const needed = sum(exchanges, (exchange) => neededFor(evidence, exchange, PARENT_WINDOW_BYTES));
   const replicated = evidence.setup.ownRequests === 'off' ? 0 : size;
   const lost = sum(exchanges, (exchange) => mayBeLost(evidence, exchange));
-  const isOnce = isKept(evidence, target) && (evidence.lifetimeMsOf(target.file) ?? 0) > 600_000;
+  // Nobody reads along with a body that cannot be continued, so the cache lock lets a further request through.
+  const outlastsLock =
+    !evidence.isResumable(target.file) &&
+    evidence.fetchesOf(target).some(({ start, end }) => end - start > LOCK_MS);
+  const isOnce =
+    isKept(evidence, target) && (evidence.lifetimeMsOf(target.file) ?? 0) > 600_000 && !outlastsLock;
   const bytes = attempts * Math.min(needed + replicated, isOnce ? size + lost : Number.POSITIVE_INFINITY);
   return bytes + MESSAGE_BYTES * (exchanges.length + bytes / MIB);
 }
