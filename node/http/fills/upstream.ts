@@ -95,7 +95,7 @@ export class Upstream {
    * the origin may have got other headers than those of `request`.
    */
   async obtain(fill: Fill, request: FillRequest): Promise<Obtained & { readonly sent?: FillRequest }> {
-    const { index, demand, cluster } = this.#context.deps;
+    const { index, demand, cluster, fetchTimes } = this.#context.deps;
     let model: Pick<Replica, 'variant' | 'clientHeaders'> | undefined =
       request.replication && (request.stored?.replica ?? index.get(fill.key16)[0]);
     const hooks: PeerHooks = {
@@ -115,8 +115,9 @@ export class Upstream {
       const stored = this.#context.stored(found.replica, request.resolved.site);
       if (stored.fresh(demand.now()) || request.isBackground)
         void found.stored.then((replica) => this.#auditor.sample(request, replica));
-      // The client's request must go to the origin anyway, so it also serves as the audit.
-      else isAudit = cluster?.audits?.selects(found.replica.site, stored.lifetimeMs) ?? false;
+      // The client's request must go to the origin anyway, so it also serves as the audit, unless it needs a parent.
+      else if (!fetchTimes.isFailing(found.replica.site))
+        isAudit = cluster?.audits?.selects(found.replica.site, stored.lifetimeMs) ?? false;
       if (stored.fresh(demand.now()) && stored.validity(index) !== 'unconfirmed')
         return { ...found, kind: 'stored', how: 'peer' };
       // A stale replica must be stored before it can be revalidated.

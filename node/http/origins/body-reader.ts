@@ -124,7 +124,10 @@ export class BodyReader<Bytes extends Piece> {
       try {
         offer = await this.#sources.next(range, failure);
         if (!offer) return failure;
-        if (!this.#joins(offer) && !(await this.#beginsAlike(offer))) throw refusalOf(offer);
+        if (!this.#joins(offer)) {
+          if (offer.status === 200 && this.#end === this.#model.length) offer = withLength(offer, this.#end);
+          if (!(await this.#beginsAlike(offer))) throw refusalOf(offer);
+        }
         this.#source.close?.();
         this.#source = offer;
         return undefined;
@@ -191,6 +194,23 @@ export class BodyReader<Bytes extends Piece> {
     [this.#model, this.#sent] = [offer, again];
     return true;
   }
+}
+
+/** Gives a body without a length the one that the client expects. Its last bytes wait until it has ended there. */
+function withLength<Bytes extends Piece>(offer: BodyOffer<Bytes>, length: number): BodyOffer<Bytes> {
+  if (offer.length !== undefined) return offer;
+  async function* read(start: number, end: number, hasChoice: boolean): AsyncGenerator<Bytes> {
+    let at = start;
+    let last: Bytes | undefined;
+    for await (const piece of offer.read(start, end < length ? end : length + 1, hasChoice)) {
+      at += piece.length;
+      if (at > length) throw new PresageError('ORIGIN_CHANGED', 'the body has become longer');
+      if (at < length) yield piece;
+      else last ??= piece;
+    }
+    if (last) yield last;
+  }
+  return { ...offer, length, read };
 }
 
 /** Returns the place of a body in its file. */
