@@ -115,7 +115,7 @@ export const LIMITS = {
   'origin.connections': limit(
     'count',
     '`http.originConnections`',
-    'Requests in flight at one origin. A client network may have as many as remain free, so at most half. Further ones wait, and networks take turns.',
+    'Requests in flight at one origin. A client network may have as many as remain free, so at most half. Further ones wait, and networks take turns. A parent tells the networks of another PoP apart unless `clientAddress` hides them.',
   ),
   'origin.wait': limit(
     'ms',

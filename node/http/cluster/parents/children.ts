@@ -22,6 +22,7 @@ import { fitsConfig } from '../../../../protocol/sites/effective-rules.ts';
 import { isCanonicalKey } from '../../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../../protocol/sites/keying.ts';
 import type { Sites } from '../../../../protocol/sites/sites.ts';
+import { prefixOf } from '../../../platform/address.ts';
 import type { Child, Exchange } from '../../admission/exchange.ts';
 import type { Quotas } from '../../admission/quotas.ts';
 import { EdgeRequest, type ResolvedRequest } from '../../admission/request.ts';
@@ -111,8 +112,10 @@ export class Children {
       throw new PresageError('PEER_BUSY');
     signal.throwIfAborted();
     const admitted = this.#admit(from, request);
+    // Give each of the child's client networks its own turn at the origin, or one network's downloads would hold up all.
+    const network = `${from} ${prefixOf(admitted.request.address)}`;
     // Exempt the request from quotas, because the child has applied those of its client.
-    const client = { address: '', region, prefixHash: from, isFront: false, isExempt: true };
+    const client = { address: '', region, prefixHash: network, isFront: false, isExempt: true };
     const stopwatch = streams.speaks(from, TIMING_PROTOCOL) ? new Stopwatch(context.deps) : undefined;
     const permit = quotas.admit(client, 'read', false, stopwatch);
     // Without memory, refuse at once: the child has other sources, and need not wait for this one.

@@ -27,8 +27,8 @@ export function* judgeRefusals(evidence: Evidence): Generator<Finding> {
 
 function mayRefuse(evidence: Evidence, exchange: Exchange, status: number): boolean {
   const { setup, history } = evidence;
-  const { file, visit, path, start } = exchange;
-  if (status === 403) return file.audience === 'preview' && visit.person === 'guest';
+  const { visit, path, start } = exchange;
+  if (status === 403) return isForbidden(exchange);
   if (status === 404)
     return revisionsOf(history, path).some(
       (revision, at, all) =>
@@ -43,7 +43,7 @@ function mayRefuse(evidence: Evidence, exchange: Exchange, status: number): bool
 }
 
 function mayBeCut(evidence: Evidence, exchange: Exchange): boolean {
-  const { file, visit, path, start, end } = exchange;
+  const { file, path, start, end } = exchange;
   const since = start - (evidence.lifetimeMsOf(file) ?? 0) - AFTERMATH_MS;
   const hasChanged = revisionsOf(evidence.history, path).some(({ at }) => since <= at && at <= end);
   const isLostWithSource = !evidence.isResumable(file) && evidence.during(exchange, ['crash']).length > 0;
@@ -51,11 +51,14 @@ function mayBeCut(evidence: Evidence, exchange: Exchange): boolean {
     isSilent(exchange) ||
     hasChanged ||
     isLostWithSource ||
-    (file.audience === 'preview' && visit.person === 'guest') ||
+    isForbidden(exchange) ||
     hasOriginFailed(evidence, exchange) ||
     isCutOff(evidence, exchange)
   );
 }
+
+const isForbidden = ({ file, visit }: Exchange): boolean =>
+  file.audience === 'preview' && visit.person === 'guest';
 
 /** Whether a client needs longer for a piece of 256 KiB than `http.idleTimeout` or the origin allow. */
 const isSilent = ({ read, visit }: Exchange): boolean =>
@@ -128,7 +131,7 @@ function isCutOff(evidence: Evidence, exchange: Exchange): boolean {
     (!evidence.isAnonymous(exchange) ||
       read.method === 'HEAD' ||
       // A range or a condition is passed on unless the response to it can be stored.
-      (!evidence.isSliced(file) && (read.range ?? condition) !== undefined) ||
+      ((!evidence.isSliced(file) || isForbidden(exchange)) && (read.range ?? condition) !== undefined) ||
       evidence.during(exchange, ['crash'], 60_000).length > 0 ||
       lacksParent(evidence, exchange) ||
       evidence.lacks(exchange, 'memory'))
