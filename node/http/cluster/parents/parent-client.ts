@@ -38,7 +38,7 @@ export interface ParentClientDeps extends ParentLinkDeps, Pick<World, 'metrics' 
 }
 
 interface Asking extends ParentRequest {
-  /** Whether this PoP's own way to the origin fails. The request then waits for a parent that is full, and takes any answer. */
+  /** Whether this PoP's own way to the origin fails. The request then waits for a parent that is full, and takes any version. */
   readonly needsParent: boolean;
   /** Whether the request should go directly after a parent has got this status. */
   doubts(pop: PopId, status: number): boolean;
@@ -109,10 +109,11 @@ export class ParentClient {
         );
         metrics.count('shielded_requests_total', { outcome: 'answered' });
         const { status, body } = answer.response;
-        if (request.needsParent) return answer;
         // Go direct after a doubtful status. Background requests do so only after a denial, to obey the origin's pause.
-        const isDoubted = (!request.isBackground || isDenial(status)) && request.doubts(pop, status);
-        if (!isDoubted && !hasOtherVersion(answer, request)) return answer;
+        // The same holds while this PoP's own way fails, because the parent's status is better than a 502.
+        const isEager = !request.isBackground && !request.needsParent;
+        const isDoubted = (isEager || isDenial(status)) && request.doubts(pop, status);
+        if (!isDoubted && (request.needsParent || !hasOtherVersion(answer, request))) return answer;
         body.destroy();
         sources.length = earlier;
         return undefined;

@@ -130,6 +130,8 @@ function isCutOff(evidence: Evidence, exchange: Exchange): boolean {
     visit.pop === evidence.setup.cutOff &&
     (!evidence.isAnonymous(exchange) ||
       read.method === 'HEAD' ||
+      // A request that the origin has refused to a parent goes directly, because the outage may have ended.
+      evidence.fetchesOf(exchange).some((fetch) => fetch.status === 403 && overlap(fetch, exchange)) ||
       // A range or a condition is passed on unless the response to it can be stored.
       ((!evidence.isSliced(file) || isForbidden(exchange)) && (read.range ?? condition) !== undefined) ||
       evidence.during(exchange, ['crash'], 60_000).length > 0 ||
