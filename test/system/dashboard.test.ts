@@ -112,6 +112,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
   it('shows the progress of a transfer at another PoP', async () => {
     const receiver = rpcClient(cluster.pops[1]!.dataDir);
     let [attempt, looks] = [0, 0];
+    const announced = new Set<string>();
     await until(
       'pop1 receives a file from pop0',
       async () => {
@@ -120,8 +121,10 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
         // A copy that starts before pop0 has announced the file comes from the origin, so the test needs a new one.
         if (replication === 'held' || ++looks % 20 === 0) attempt += 1;
         else if (!origin.asked.has(path)) await get(0, path);
-        else if (holders.length > 0 && replication === 'none')
+        else if (holders.length > 0 && replication === 'none') {
           await receiver.call('announce', { url: HOST + path, at: Date.now(), check: false });
+          announced.add(HOST + path);
+        }
         await elapse(1_000, 'pace');
         const { pops } = await rpc().call('overview', {});
         return pops[1]?.report?.transfers.some(({ sources }) => sources.length > 0) ?? false;
@@ -130,6 +133,8 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     );
     await openView(page, '#/pop/pop1');
     await shows('p:has(progress)', /large\.bin\s+[1-9]\d?\s% of 16\sMiB, from pop0/);
+    // The transfer takes two minutes, in which its announcement would be a problem of the cluster.
+    for (const url of announced) await receiver.call('announce.cancel', { url });
   });
 
   it('purges by keyboard, but not when Enter is pressed twice', async () => {
