@@ -82,7 +82,9 @@ function connectionMs(evidence: Evidence, exchange: Exchange, connections: numbe
   });
   // A passed response keeps its connection until its client has read it, even if the origin has sent all.
   const passedMs = sum(evidence.history.exchanges, (other) =>
-    other !== exchange && overlap(other, exchange) && /fwd-status=20.(?!.*stored)/.test(cacheStatusOf(other))
+    other !== exchange &&
+    overlap(other, exchange) &&
+    /fwd=bypass|fwd-status=20.(?!.*stored)/.test(cacheStatusOf(other))
       ? Math.min(other.end, exchange.end) - Math.max(other.start, exchange.start)
       : 0,
   );
