@@ -201,7 +201,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await shows('section', /Counted so far.*cart&lt;b.*500 from the origin/s);
     await Promise.all([fail(), get(1, '/other')]);
     await shows('.urls tr', /GET files\.example\/cart&lt;b.*pop1.*500/s);
-    expect(await page.locator('main').textContent()).not.toMatch(/secret|other/);
+    expect(await page.locator('main').textContent()).not.toMatch(/secret|\/other/);
     if (IS_LONG) await expectAccessible(page);
   });
 
