@@ -1,6 +1,6 @@
 import { compareStamps } from '../../core/hybrid-clock.ts';
 import type { FetchedResponse, PurgeFence, Replica } from '../../core/replica.ts';
-import type { VariantId, Version } from './versions.ts';
+import { isSameVersion, type VariantId, type Version, validatorOf } from './versions.ts';
 
 /** Fields that a 304 does not update (RFC 9111 §3.2), because they describe the stored bytes or the connection. */
 const NOT_RENEWED = new Set([
@@ -51,14 +51,14 @@ export class Draft implements CatalogueChange {
   }
 }
 
-/** Whether a newer version with other content is known. */
+/** Whether a newer version is known. Two PoPs may stamp one version twice, as a whole file and as its head. */
 export const isOutdated = (
-  replica: Pick<Replica, 'content' | 'version'>,
+  { content, headers, version }: Pick<Replica, 'content' | 'headers' | 'version'>,
   newest: Version | undefined,
 ): boolean =>
   newest !== undefined &&
-  newest.content !== replica.content &&
-  compareStamps(newest.stamp, replica.version) > 0;
+  compareStamps(newest.stamp, version) > 0 &&
+  !isSameVersion({ content, validator: validatorOf(headers) }, newest);
 
 /** Returns the higher purge number of the two fences for each issuer. */
 export function mergeFences(fence: PurgeFence, by: PurgeFence): PurgeFence {

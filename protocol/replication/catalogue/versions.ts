@@ -40,6 +40,15 @@ export function validatorOf(headers: FetchedResponse['headers']): string {
   return value === undefined ? '' : digest('sha256', value).slice(0, 16);
 }
 
+type Identity = Pick<Version, 'content' | 'validator'>;
+
+/**
+ * Versions differ only if both content and validator do. A new validator alone is an unstable ETag. With an unchanged
+ * validator, the origin declares the content equivalent.
+ */
+export const isSameVersion = (a: Identity, b: Identity): boolean =>
+  a.content === b.content || (a.validator !== '' && a.validator === b.validator);
+
 /**
  * Returns the newer of two versions. The order is total, so merging is commutative, associative and idempotent. Fields
  * other than the timestamp matter only if a PoP issued the same timestamp twice.
@@ -81,10 +90,7 @@ export class Versions {
     return this.#entries.get(id)?.version;
   }
 
-  /**
-   * Records a response of the origin. It is a new version only if both content and validator have changed. A new
-   * validator alone is an unstable ETag. With an unchanged validator, the origin declares the content equivalent.
-   */
+  /** Records a response of the origin. */
   note(
     id: VariantId,
     seen: Omit<Version, 'stamp'>,
@@ -97,8 +103,7 @@ export class Versions {
       return { noted: 'first', version };
     }
     const { version } = entry;
-    const sameValidator = seen.validator !== '' && seen.validator === version.validator;
-    if (seen.content === version.content || sameValidator) return { noted: 'same', version };
+    if (isSameVersion(seen, version)) return { noted: 'same', version };
     if (entry.recent.includes(seen.content)) entry.returns += 1;
     else entry.returns = 0;
     if (entry.returns >= MAX_RETURNS) return { noted: 'flapping', version };

@@ -188,6 +188,21 @@ describe('Catalogue versions', () => {
     expect(catalogue.versions.get(page.key16)?.content).toBe(hashOf('three'));
   });
 
+  it('are the same if two PoPs have stamped one validator, as for a whole file and its head', () => {
+    const { catalogue, fetch } = bound(new Fixture());
+    const whole = fetch(page, 'whole', { etag: '"1"' })!;
+    const learn = (etag: string, time: number) => {
+      const validator = validatorOf([['etag', etag]]);
+      const version = { content: hashOf('head'), size: 4, validator, stamp: stampOf(time) };
+      return catalogue.learn([{ id: page.key16, version }], at(6_000));
+    };
+    // Peers look for holders of the newest hash, so the holding is announced again.
+    expect(learn('"1"', 2_000).announce).toEqual([page.key16]);
+    expect(catalogue.validity.of(whole)).toBe('valid');
+    learn('"2"', 3_000);
+    expect(catalogue.validity.of(whole)).toBe('stale');
+  });
+
   it('stop changing when the origin alternates between two bodies', () => {
     const { fetch } = bound(new Fixture());
     const stamps = new Set<string>();
