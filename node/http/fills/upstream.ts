@@ -222,6 +222,8 @@ export class Upstream {
         if (fetched.parent) void fill.done.then((replica) => this.#auditor.sample(request, replica));
         return { kind: 'fetched', fetched };
       }
+      // Nobody would read another response once a peer in reserve has delivered.
+      if (fill.result) return { kind: 'replaced', fetched };
       stored = undefined;
       fill.askAgain(ticketFor(this.#context, request.resolved));
     }
