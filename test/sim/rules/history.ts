@@ -146,6 +146,9 @@ export function hasOutage(
   return host === FRAGILE_HOST && startedAt + from <= end && start < startedAt + to;
 }
 
+/** Returns when a change that is made `now` takes effect. The origin may already have responded in this millisecond. */
+export const changeTime = (now: number): number => now + 0.5;
+
 export const versionOf = ({ changes }: History, resource: Resource, now: number): number =>
   changes.filter((change) => change.resource === resource && change.at <= now).length;
 

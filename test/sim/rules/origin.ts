@@ -5,6 +5,7 @@ import { REWRITTEN_PREFIX } from './editions.ts';
 import {
   ARRIVAL_ID,
   type Arrival,
+  changeTime,
   EXCHANGE_ID,
   type Headers,
   type History,
@@ -79,7 +80,7 @@ export class RecordingOrigin {
     const at = clock.now;
     const id = `a${this.#history.arrivals.length}`;
     const response = resource ? this.#respond(sender, resource, request, at) : refusal(404);
-    if (resource?.isWritable && !isSafe(request)) this.#write(resource, request, at);
+    if (resource?.isWritable && !isSafe(request)) this.#write(resource, request, changeTime(at));
     const { thinkMs = 0, eventMs } = resource ?? {};
     const answeredAt = at + (eventMs ? eventMs - (at % eventMs) : thinkMs) + delayMs;
     const arrival: Arrival = { id, pop, shield, resource, request, sentAt, at, response, answeredAt };

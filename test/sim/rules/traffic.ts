@@ -5,6 +5,7 @@ import type { SeededDraws } from '../world/random.ts';
 import { purgeAt } from './cluster.ts';
 import {
   type Change,
+  changeTime,
   EXCHANGE_ID,
   type Exchange,
   type Headers,
@@ -187,8 +188,7 @@ export class Traffic {
 
   async #publish(pop: SimulatedPop, resource: Resource, path: string, isSoft: boolean): Promise<void> {
     const { history, clock } = this.#stage;
-    // The origin may already have responded in this millisecond.
-    const change: Change = { resource, at: clock.now + 0.5 };
+    const change: Change = { resource, at: changeTime(clock.now) };
     history.changes.push(change);
     await purgeAt(pop, resource.host, { path }, isSoft);
     change.purgedAt = clock.now;
