@@ -2,7 +2,7 @@
 import { ARRIVAL_ID } from '../../history.ts';
 import { representationOf } from '../application.ts';
 import type { Page } from '../plot.ts';
-import type { Arrival } from '../record.ts';
+import type { Arrival, Request } from '../record.ts';
 import { accountOf, changesSession } from '../state.ts';
 import { type Case, isAbandoned, SLACK_MS } from './case.ts';
 import { isStorable } from './sharing.ts';
@@ -12,8 +12,11 @@ export const effect = (one: Case): string | undefined =>
     ? undefined
     : (lostSession(one) ?? spentQuota(one) ?? refusedWrite(one) ?? spentPicture(one) ?? detour(one));
 
-function lostSession({ caused, received, page }: Case): string | undefined {
-  const changes = caused.filter(changesSession);
+function lostSession({ caused, received, page, request }: Case): string | undefined {
+  // The manual states this limit of `authorize`: the head and the slices of a file bring no cookie to the client.
+  const isPiece = ({ request: { headers } }: Arrival) =>
+    page.rule.authorize && headers.range !== undefined && headers.range !== request.headers.range;
+  const changes = caused.filter((one) => changesSession(one) && !isPiece(one));
   if (changes.length === 0) return undefined;
   const lines = received?.headers['set-cookie']?.split(/, ?/) ?? [];
   return changes.some(({ headers }) => lines.includes(headers['set-cookie'] ?? ''))
@@ -27,10 +30,14 @@ function spentQuota(one: Case): string | undefined {
   const { quota } = page;
   if (!quota || recording.arrivals[Number(received?.headers[ARRIVAL_ID])]?.fault !== 'quota')
     return undefined;
+  // Under `stripCookies`, it is the operator who sends a member's request as that of a guest.
+  const isCounted = (other: Request) => {
+    const { cookie, ...headers } = other.headers;
+    const forms = page.rule.stripCookies ? [other, { ...other, headers }] : [other];
+    return forms.map(accountOf).includes(accountOf(request));
+  };
   const sent = others.filter(
-    (other) =>
-      accountOf(other.request) === accountOf(request) &&
-      startedAt < other.endedAt + quota.windowMs + SLACK_MS,
+    (other) => isCounted(other.request) && startedAt < other.endedAt + quota.windowMs + SLACK_MS,
   );
   if (sent.length >= quota.limit) return undefined;
   // The rule Once allows a repetition after a parent, under `authorize`, and for a URL that can be stored.
