@@ -11,7 +11,7 @@ import { bornAtOf, type CachePolicy, whyNotStored } from '../semantics/cache-pol
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { type ContentRange, OF_MESSAGE, statedRangeIn } from '../semantics/ranges.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
-import { keyedNames, mayServeCommon, type ResponseHead, variantFor } from '../semantics/variants.ts';
+import { keyedNames, mayServe, type ResponseHead, variantFor } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import { type Aged, type Fetched, storedFields } from './stored-response.ts';
 
@@ -66,7 +66,7 @@ export class PartialResponses {
     if (!kept) return undefined;
     const head = { status: 200, headers: kept.headers };
     if (kept.variant !== variantFor(lines, head)) return undefined;
-    if (!isParticular(kept.variant) && !mayServeCommon(lines, head, keyedNames(head))) return undefined;
+    if (!mayServe(lines, head, keyedNames(head), isParticular(kept.variant))) return undefined;
     // Serve none under `cutOff: revalidate`: unlike replicas, they do not turn stale while purges may be missing.
     if (site.cutOff === 'revalidate') return undefined;
     if (kept.ticket.configHash !== effectiveRules.configHash) return undefined;

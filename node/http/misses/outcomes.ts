@@ -29,7 +29,7 @@ import { offerOf, widenedFor } from '../semantics/offered-codings.ts';
 import { parseRanges, rangeIn } from '../semantics/ranges.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { evaluate, revalidationFields } from '../semantics/validators.ts';
-import { mayServeCommon, variantFor } from '../semantics/variants.ts';
+import { mayServe, variantFor } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
 import type { MarkerKeeper } from './markers.ts';
 import { type Attempted, type BodyLock, isRetry, type Miss, type Retry } from './miss.ts';
@@ -291,7 +291,7 @@ export class Outcomes {
     // Fetch alone unless Vary tells the requests apart, or the next attempt would join the same fill.
     if (variantFor(lines, head) !== variant)
       return variantOf(names, lines) === commonVariant(variant) ? 'unshared' : 'unrelated';
-    if (!isParticular(variant) && !mayServeCommon(lines, head, names)) return 'unshared';
+    if (!mayServe(lines, head, names, isParticular(variant))) return 'unshared';
     // Check the response's tags now. They were unknown when this request joined, perhaps after a purge of one.
     const isPurged =
       fill.ticket.ordinal < ordinal && this.#context.deps.index.purgedSince(fill.ticket, fill.tags);

@@ -17,7 +17,7 @@ import { hasUnkeyedCoding, type RequestLines, SCHEME_FIELD, variantOf, varyNames
 // - A particular variant never leaves its PoP, and its key has only a keyed hash of the values. That also holds if Vary
 //   names the header, or Cookie or Authorization.
 // - A common success also serves requests with unknown headers. A common error or redirect does not.
-// - A common 401, 403, 404 or temporary redirect is not served to a client with unkeyed cookies or Authorization.
+// - A 401, 403, 404 or temporary redirect is not served to a client with unkeyed cookies or Authorization.
 // - Only a request without the headers can show that they do not matter (`fills/common-variants.ts`).
 
 /**
@@ -128,21 +128,26 @@ export function personalOf(lines: RequestLines, keyed: readonly string[]): reado
 }
 
 /**
- * Whether a common response may be served to a request that selects its variant. A success also matches requests with
+ * Whether a response may be served to a request that selects its variant. A common success also matches requests with
  * unknown headers. An error or a redirect may be due to their absence.
  */
-export function mayServeCommon(
+export function mayServe(
   lines: RequestLines,
   response: ResponseHead,
   names: readonly string[],
+  isParticular: boolean,
 ): boolean {
   const status = sharingStatusOf(response);
   if (TURNING_AWAY.has(status)) {
-    if (hasPersonalCookies(lines, names)) return false;
-    if (!names.includes('authorization') && lines('authorization').length > 0) return false;
+    // The variant of one person also depends on that person's headers and token.
+    const personal = isParticular ? personalOf(lines, names).map(nameOf) : [];
+    const keyed = personal.length > 0 ? [...names, ...personal, 'authorization'] : names;
+    if (hasPersonalCookies(lines, keyed)) return false;
+    if (!keyed.includes('authorization') && lines('authorization').length > 0) return false;
   }
   // The origin's `Vary: Cookie` takes precedence over a preset.
   if (names.includes('cookie') && lines(FACTS.presetCookies).length > 0) return false;
+  if (isParticular) return true;
   if (status >= 300 && unknownOf(lines, names).length > 0) return false;
   return mismatchesOf(lines, response, names).length === 0;
 }

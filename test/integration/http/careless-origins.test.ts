@@ -134,6 +134,20 @@ describe('An error with the lifetime of all responses', () => {
     origin.handler = sends(200, {}, 'second');
     expect([await text({ authorization: 'Bearer a' }), await text()]).toEqual(['second', 'first']);
   });
+
+  describe.each<Headers>([{ 'x-app': '7' }, { origin: 'https://app.example' }])('for %o', (particular) => {
+    it.each<Headers>([{ cookie: 'session=a' }, { authorization: 'Bearer a' }])(
+      'does not turn %o away with a guest’s 302',
+      async (credential) => {
+        await begin(sends(302, DAY), { site: { rules: [{ name: 'all', stripCookies: true }] } });
+        await get('/a', particular);
+        await under.edge.fills.written();
+        origin.handler = sends(200, {}, 'second');
+        expect(await text({ ...particular, ...credential })).toBe('second');
+        expect(await text(particular)).toBe('first');
+      },
+    );
+  });
 });
 
 it.each<Headers>([

@@ -3,8 +3,11 @@ import { drawPlot } from './draw.ts';
 import { judge } from './oracle/judge.ts';
 import { simulate } from './simulation.ts';
 
-/** Between them, these have shown leaks, lost sessions, spent quotas and pictures, refused writes and stale pages. */
-const SEEDS = [5, 8, 10, 14, 24, 37];
+/**
+ * Between them, these have shown leaks, lost sessions, spent quotas and pictures, refused writes, stale pages, and members
+ * who were turned away.
+ */
+const SEEDS = [5, 8, 10, 14, 24, 37, 220_183];
 
 it.each(SEEDS)('the site of seed %i neither leaks nor breaks', async (seed) => {
   const violations = judge(await simulate(drawPlot(seed))).map(({ what }) => what);
