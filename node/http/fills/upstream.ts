@@ -222,8 +222,6 @@ export class Upstream {
         if (fetched.parent) void fill.done.then((replica) => this.#auditor.sample(request, replica));
         return { kind: 'fetched', fetched };
       }
-      // Nobody would read another response once a peer in reserve has delivered.
-      if (fill.result) return { kind: 'replaced', fetched };
       stored = undefined;
       fill.askAgain(ticketFor(this.#context, request.resolved));
     }
@@ -267,6 +265,8 @@ export class Upstream {
     // A PoP that cannot reach the origin asks its parent for the whole response instead.
     // A slice still streams from the parent after a failed pull, because the parent may only be busy.
     const send = (fields: Fields) => {
+      if (fill.result)
+        return Promise.reject(new PresageError('CONTENT_MISSING', 'a peer has delivered first'));
       const isDirect = conditions.length > 0 && !deps.fetchTimes.isFailing(request.resolved.site.id);
       const route = isDirect || request.purpose === 'refresh' ? undefined : fill.route();
       return route

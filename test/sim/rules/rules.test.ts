@@ -11,8 +11,8 @@ const FAILED_ONCE = [
   894277321,
   // A plan names the head of a huge file, whose first slice no client reads.
   110096,
-  // A peer delivers before the origin, whose late response meets a purge.
-  200009,
+  // A peer delivers before the origin, whose late response meets a purge, or lacks the head of its file.
+  200009, 230249,
 ];
 const SEEDS = [...USUAL_SEEDS, ...FAILED_ONCE];
 const FEATURES = [
