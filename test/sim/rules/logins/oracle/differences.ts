@@ -1,8 +1,9 @@
 /** A response that the origin has not sent for this very request must be a stored one that this client may get at this time. */
 import { ARRIVAL_ID, EXCHANGE_ID } from '../../history.ts';
-import { isSafe } from '../../oracle/http.ts';
+import { hasOnlyAnalytics, isSafe } from '../../oracle/http.ts';
 import { isResumable, isUnchanged, representationOf } from '../application.ts';
-import type { Arrival, Exchange, Representation } from '../record.ts';
+import { NOBODY } from '../marks.ts';
+import type { Arrival, Exchange, Representation, Request } from '../record.ts';
 import { writesOf } from '../state.ts';
 import { type Case, SLACK_MS, wouldFailDirectly } from './case.ts';
 import { isError } from './failures.ts';
@@ -183,13 +184,22 @@ function isWithdrawn({ others, arrivals, startedAt, page }: Case, sources: reado
   );
 }
 
+const passesForGuest = (request: Request): boolean =>
+  isAnonymous(request) || (hasOnlyAnalytics(request) && !request.headers.authorization);
+
 /** Members may get the page for guests while guests keep it in the store, but must not keep it there themselves. */
 function lockout(
-  { page, direct, arrivals, others, recording, startedAt, request }: Case,
+  { page, direct, arrivals, others, recording, startedAt, request, received, visit }: Case,
   sources: readonly Arrival[],
 ): string | undefined {
   const { rule, personal } = page;
-  if (rule.stripCookies || rule.key || rule.authorize || isAnonymous(request) || !personal.includes('body'))
+  if (
+    rule.stripCookies ||
+    rule.key ||
+    rule.authorize ||
+    passesForGuest(request) ||
+    !personal.includes('body')
+  )
     return undefined;
   if (direct.some(({ member }) => !member) || sources.some(({ whole }) => whole.member)) return undefined;
   // A marker believes an origin that calls a member's page shareable, and gives it the validator of the public one.
@@ -202,10 +212,21 @@ function lockout(
   const followsPurge = ({ at, request }: Arrival) =>
     !request.headers[EXCHANGE_ID] && purges.some((purge) => purge.at < at && startedAt < purge.at + keptMs);
   if (sources.some(followsPurge)) return undefined;
-  const hasGuests = others.some(
+  const guests = others.filter(
     (other) =>
-      other.endedAt + keptMs > startedAt &&
-      (isAnonymous(other.request) || !representationOf(recording, page, other.request, other.endedAt).member),
+      passesForGuest(other.request) ||
+      !representationOf(recording, page, other.request, other.endedAt).member,
   );
-  return hasGuests ? undefined : 'lockout: a member gets the page for guests long after the last guest';
+  if (guests.some(({ endedAt }) => endedAt + keptMs > startedAt)) return undefined;
+  // The misses of members are demand, which may renew a copy that nobody has read. One that only they have read must expire.
+  const sourceOf = (exchange: Exchange) => exchange.received?.headers[ARRIVAL_ID];
+  const wasRenewed = others.some(
+    (other) =>
+      other.visit.person.pop === visit.person.pop &&
+      sourceOf(other) !== received?.headers[ARRIVAL_ID] &&
+      other.received?.stamps.some(({ owner }) => owner === NOBODY) &&
+      other.received.status < 300 &&
+      guests.every((guest) => guest.endedAt < other.startedAt && sourceOf(guest) !== sourceOf(other)),
+  );
+  return wasRenewed ? 'lockout: a member gets the page for guests long after the last guest' : undefined;
 }

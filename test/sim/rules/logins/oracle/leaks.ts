@@ -45,7 +45,13 @@ export function* leaksToPops({ traces, exchanges, arrivals }: Recording): Iterab
       continue;
     const isSecret = mark.kind === 'credential' && !isLink;
     const isShared = place !== 'log' && mark.kind !== 'cookie' && sources.some(isShareable);
-    if (!isSecret && (isHome || isShared)) continue;
+    // A PoP that requests such a link through a parent gets what the origin would have sent to itself.
+    const hasAsked = sources.some(
+      ({ request: { target, headers } }) =>
+        UNKNOWN_LINKS.some((link) => target.includes(link)) &&
+        headers['cdn-loop']?.endsWith(`pop=pop-${pop}`),
+    );
+    if (!isSecret && (isHome || isShared || (place === 'messages' && hasAsked))) continue;
     yield {
       what: `trace: ${isHome ? 'its own' : 'another'} PoP has a client's ${mark.kind} in its ${place}`,
       page: ofOwner.page,
