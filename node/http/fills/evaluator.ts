@@ -89,7 +89,8 @@ export class Evaluator {
     }
     if (obtained.kind === 'replaced') return { ...obtained.fetched, kind: 'uncacheable', why: 'partial' };
     const outcome = this.evaluate(fill, request, obtained.fetched);
-    if (outcome.kind === 'uncacheable' && outcome.why !== 'overload')
+    // Withdraw nothing if only this PoP cannot store the response. The purge would end stale use at all PoPs.
+    if (outcome.kind === 'uncacheable' && outcome.why !== 'overload' && !outcome.isStorable)
       this.#withdrawExpired(request, outcome.response);
     if (outcome.kind === 'streaming' && isRefusal(outcome.status) && request.stored?.status === 200)
       void outcome.stored.then((replica) =>

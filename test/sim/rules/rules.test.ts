@@ -13,6 +13,8 @@ const FAILED_ONCE = [
   110096,
   // A peer delivers before the origin, whose late response meets a purge, or lacks the head of its file.
   200009, 230249,
+  // A child that holds a stale response gets one without a lifetime from its parent.
+  230207,
 ];
 const SEEDS = [...USUAL_SEEDS, ...FAILED_ONCE];
 const FEATURES = [
