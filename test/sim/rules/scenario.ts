@@ -82,9 +82,11 @@ export async function runScenario({ seed, pops: size, kinds }: ScenarioOptions):
   await timedOut;
   await clock.runSettled(IDLE_EPOCHS * settings.epochMs);
   history.verdicts.push(...verdictsOf(pops, clock));
-  const counts = countsOf(history, pops);
-  for (const pop of pops) pop.crash();
-  return { settings, violations: judge(history), counts };
+  const outcome = { settings, counts: countsOf(history, pops), violations: judge(history) };
+  // Stop cleanly. Node keeps the signal of an unfinished check of an index, and with it the whole run.
+  for (const pop of pops) void pop.stop();
+  await clock.runSettled(VISIT_MS, () => pops.every(({ running }) => !running));
+  return outcome;
 }
 
 /** Lets the operator hand each further edition to some PoP during the traffic, and records when it takes effect. */
