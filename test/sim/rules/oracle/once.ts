@@ -51,7 +51,7 @@ export function* repeatedRequests(
     if (!first || (repeats.length === 0 && resets.length <= 1)) continue;
     // The first response decides whether the file can be stored, and so be fetched in parts.
     const isInParts =
-      isStorable(first) &&
+      (isStorable(first) || wasStorable(first, evidence, isStorable)) &&
       repeats.every(({ request }) => 'range' in request.headers || 'range' in first.request.headers);
     const isPurged = mayMeetPurge(exchange, evidence) || mayMeetWithdrawal(exchange, evidence);
     const [second] = repeats.length === 1 && resets.length <= 1 ? repeats : [];
@@ -60,6 +60,18 @@ export function* repeatedRequests(
       yield { what: 'the request of a client reached the origin more than once', exchange };
   }
 }
+
+/** Whether a range was widened to its whole file, because the last anonymous response to its PoP could be stored. */
+function wasStorable(first: Arrival, evidence: Evidence, isStorable: (arrival: Arrival) => boolean): boolean {
+  const last = evidence
+    .arrivalsFor(first.resource)
+    .findLast((one) => one.pop === first.pop && one.answeredAt <= first.sentAt && !mayBePersonal(one));
+  return !('range' in first.request.headers) && last !== undefined && isStorable(last);
+}
+
+/** A cookie or an unknown header may be the reason for a private response. */
+const mayBePersonal = ({ request: { headers } }: Arrival): boolean =>
+  'cookie' in headers || 'x-app-version' in headers;
 
 /** The origin may have meant only the parent, so the child asks again. */
 const isFailureOfParent = ({ shield, response }: Arrival): boolean =>
@@ -100,9 +112,10 @@ export const mayMeetPurge = ({ request, resource, endedAt }: Exchange, evidence:
 function isAuditByClient(arrival: Arrival, evidence: Evidence): boolean {
   const { request, response, resource, sentAt } = arrival;
   const exchange = evidence.exchangesFor(resource).find(({ id }) => id === request.headers[EXCHANGE_ID]);
-  if (!exchange || !response || evidence.lifetimeOf(arrival) === 0 || sentAt > exchange.endedAt + TRAVEL_MS)
-    return false;
-  if ('if-range' in request.headers) return sentAt >= exchange.endedAt;
+  if (!exchange || !response || evidence.lifetimeOf(arrival) === 0) return false;
+  if ('if-range' in request.headers)
+    return sentAt >= exchange.endedAt && sentAt <= exchange.endedAt + TRAVEL_MS;
+  // The audit of a variant may wait long for its turn among the background requests.
   return (
     varyOf(response).includes('x-forwarded-for') &&
     evidence.arrivalsOf(exchange)[0]?.shield !== undefined &&
@@ -160,10 +173,7 @@ function whyUninvited(arrival: Arrival, evidence: Evidence): string | undefined 
     one.response?.status === 200;
   const proofs = earlier.filter((one) => isProof(one) && one.at > (useful?.at ?? 0));
   if (useful) {
-    // A cookie or an unknown header may be the reason for a private response.
-    const hasLearned = proofs.some(
-      ({ request: { headers } }) => !(headers.cookie ?? headers['x-app-version']),
-    );
+    const hasLearned = !proofs.every(mayBePersonal);
     return hasLearned ? 'Presage requested a URL whose last response could not be reused' : undefined;
   }
   const { arrivals, settings } = evidence.history;
@@ -192,7 +202,9 @@ function whyDisguised(arrival: Arrival, evidence: Evidence): string | undefined 
     isMarked(arrival) &&
     evidence.arrivalsOf(client).length > 0 &&
     arrival.sentAt <= client.endedAt + TRAVEL_MS;
-  if (client && address === client.address && (isControl || 'if-range' in headers)) return undefined;
+  // A parent fetches the head for a slice that it has got, even if the client has had its range meanwhile.
+  const isPiece = 'if-range' in headers || ('range' in headers && arrival.shield !== undefined);
+  if (client && address === client.address && (isControl || isPiece)) return undefined;
   const isNamed = address === undefined && isWatched(arrival.request, arrival.sentAt, evidence);
   if (address !== NOBODY && !isNamed) return 'a made-up request has the address of a client or of the PoP';
   if (headers.cookie ?? headers.authorization) return 'a made-up request has the credentials of a client';
