@@ -34,7 +34,7 @@ import type { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
 import { likeClientsOf } from './requests.ts';
 import { isRevalidable, type Revalidations } from './revalidations.ts';
-import { carriesSession } from './sessions.ts';
+import { carriesSession, renewsSession } from './sessions.ts';
 import type { Slicer } from './slices/slicer.ts';
 
 // The source of a fill. The PoPs form a tiered cache: a peer is often nearer than the origin, and saves it egress.
@@ -200,6 +200,8 @@ export class Upstream {
     // Do not revalidate with unknown headers, which could change a common response through a 304.
     const isUnkeyed = held && !held.isParticular && unkeyedNames(request.lines, held).length > 0;
     let stored = held && !isUnkeyed && isRevalidable(this.#context, held) ? held : undefined;
+    /** The new session in a response that was discarded. The origin may not renew the old one again. */
+    let cookies: Fields = [];
     for (let repeated = 0; ; ) {
       const fetched: FetchedManifest = await this.#fetch(request, stored, fill);
       const { response } = fetched;
@@ -220,8 +222,12 @@ export class Upstream {
         repeated++;
       } else {
         if (fetched.parent) void fill.done.then((replica) => this.#auditor.sample(request, replica));
-        return { kind: 'fetched', fetched };
+        if (cookies.length === 0) return { kind: 'fetched', fetched };
+        const headers = [...cookies, ...response.headers];
+        return { kind: 'fetched', fetched: { ...fetched, response: { ...response, headers } } };
       }
+      if (renewsSession(request, response.headers))
+        cookies = response.headers.filter(([name]) => name === 'set-cookie');
       stored = undefined;
       fill.askAgain(ticketFor(this.#context, request.resolved));
     }

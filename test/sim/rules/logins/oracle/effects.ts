@@ -7,16 +7,20 @@ import { accountOf, changesSession } from '../state.ts';
 import { type Case, isAbandoned, SLACK_MS } from './case.ts';
 import { isStorable } from './sharing.ts';
 
+/** The range with which a PoP asks whether a signed request is allowed. */
+const PROBED_RANGE = 'bytes=0-0';
+
 export const effect = (one: Case): string | undefined =>
   isAbandoned(one)
     ? undefined
     : (lostSession(one) ?? spentQuota(one) ?? refusedWrite(one) ?? spentPicture(one) ?? detour(one));
 
 function lostSession({ caused, received, page, request }: Case): string | undefined {
-  // The manual states this limit of `authorize`: the head and the slices of a file bring no cookie to the client.
+  // The manual states this limit of `authorize`: once a file is read in pieces, no cookie reaches the client.
   const isPiece = ({ request: { headers } }: Arrival) =>
-    page.rule.authorize && headers.range !== undefined && headers.range !== request.headers.range;
-  const changes = caused.filter((one) => changesSession(one) && !isPiece(one));
+    page.rule.authorize && ![undefined, request.headers.range, PROBED_RANGE].includes(headers.range);
+  const firstPiece = caused.find(isPiece)?.id ?? Number.POSITIVE_INFINITY;
+  const changes = caused.filter((one) => changesSession(one) && one.id < firstPiece);
   if (changes.length === 0) return undefined;
   const lines = received?.headers['set-cookie']?.split(/, ?/) ?? [];
   return changes.some(({ headers }) => lines.includes(headers['set-cookie'] ?? ''))
