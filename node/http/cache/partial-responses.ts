@@ -5,6 +5,7 @@ import type { DemandClock } from '../../../protocol/core/ports/clock.ts';
 import { type FetchTicket, isParticular, type ReplicaIndex } from '../../../protocol/core/replica.ts';
 import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
 import { areStorable, tagsFit } from '../../../protocol/core/wire/http-metadata.ts';
+import { validatorOf } from '../../../protocol/replication/catalogue/versions.ts';
 import type { OwnAudience } from '../../../protocol/sites/audience.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import { bornAtOf, type CachePolicy, whyNotStored } from '../semantics/cache-policy.ts';
@@ -55,6 +56,7 @@ export class PartialResponses {
   });
   /** Time of the last unsafe request for each resource, demand ms. */
   readonly #invalidatedAt = new BoundedMap<Key16, number>(INVALIDATED_MAX);
+  onKept: (key16: Key16) => void = () => undefined;
 
   constructor(context: Context) {
     this.#context = context;
@@ -91,8 +93,9 @@ export class PartialResponses {
         return length <= body.length;
       },
       finish: () => {
-        if (length === body.length && fetched.requestedAt > (this.#invalidatedAt.get(key16) ?? 0))
-          this.#kept.set(key16, { ...metadata, range, body });
+        if (length !== body.length || fetched.requestedAt <= (this.#invalidatedAt.get(key16) ?? 0)) return;
+        this.#kept.set(key16, { ...metadata, range, body });
+        this.onKept(key16);
       },
     };
   }
@@ -104,6 +107,13 @@ export class PartialResponses {
     if (!recording) return void body.destroy();
     for await (const piece of body) if (!recording.add(piece)) break;
     recording.finish();
+  }
+
+  /** Whether a range that was requested later has another version than this whole response, which must not follow it. */
+  supersedes(ticket: FetchTicket, whole: Pick<PartialResponse, 'headers' | 'variant'>): boolean {
+    const kept = this.#kept.peek(ticket.key16);
+    if (!kept || kept.ticket.order < ticket.order || kept.variant !== whole.variant) return false;
+    return validatorOf(kept.headers) !== validatorOf(whole.headers);
   }
 
   forget(site: SiteId): void {

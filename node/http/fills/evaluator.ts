@@ -181,7 +181,9 @@ export class Evaluator {
       else if (!isSlice) record();
       if (!request.uncollapsed) fill.publish(this.#fills.nameOf({ resolved, lines, stored: undefined }));
     }
-    this.#context.partials.drop(resolved.key16);
+    const { partials } = this.#context;
+    if (partials.supersedes(fetched.ticket, head)) fill.outdate();
+    else partials.drop(resolved.key16);
     return this.#writer.stream(
       fill,
       request,

@@ -102,6 +102,11 @@ export class Fills {
     this.pauses = new Pauses(context.deps.clock, this.records);
     this.#upstream = new Upstream(context, this, auditor);
     this.#evaluator = new Evaluator(context, this);
+    context.partials.onKept = (key16) => {
+      for (const fill of this.#of(key16))
+        if (fill.result?.kind === 'streaming' && context.partials.supersedes(fill.ticket, fill.result))
+          fill.outdate();
+    };
   }
 
   /** Records the names in Vary of a storable response, so that further requests wait only for their own variant. */
