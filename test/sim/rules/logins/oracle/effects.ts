@@ -15,12 +15,14 @@ export const effect = (one: Case): string | undefined =>
     ? undefined
     : (lostSession(one) ?? spentQuota(one) ?? refusedWrite(one) ?? spentPicture(one) ?? detour(one));
 
-function lostSession({ caused, received, page, request }: Case): string | undefined {
-  // The manual states this limit of `authorize`: once a file is read in pieces, no cookie reaches the client.
+function lostSession({ caused, received, recording, page, request }: Case): string | undefined {
+  // The manual states this limit: no cookie reaches a client from the continuation of a body, or from the pieces of a file.
+  const source = recording.arrivals[Number(received?.headers[ARRIVAL_ID])];
+  const broken = source?.fault === 'cut' || source?.fault === 'stall' ? source : undefined;
   const isPiece = ({ request: { headers } }: Arrival) =>
     page.rule.authorize && ![undefined, request.headers.range, PROBED_RANGE].includes(headers.range);
-  const firstPiece = caused.find(isPiece)?.id ?? Number.POSITIVE_INFINITY;
-  const changes = caused.filter((one) => changesSession(one) && one.id < firstPiece);
+  const firstLate = caused.find((one) => isPiece(one) || (broken && one.id > broken.id));
+  const changes = caused.filter((one) => changesSession(one) && (!firstLate || one.id < firstLate.id));
   if (changes.length === 0) return undefined;
   const lines = received?.headers['set-cookie']?.split(/, ?/) ?? [];
   return changes.some(({ headers }) => lines.includes(headers['set-cookie'] ?? ''))

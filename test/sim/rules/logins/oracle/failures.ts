@@ -1,6 +1,7 @@
 /** No request may fail that would have worked directly from its own PoP, unless the origin has failed that very request. */
 import { ARRIVAL_ID, EXCHANGE_ID } from '../../history.ts';
 import { accepts, isSafe, rangeOf } from '../../oracle/http.ts';
+import { writesOf } from '../state.ts';
 import { type Case, deathsOf, isAbandoned, SLACK_MS, wouldFailDirectly } from './case.ts';
 import { isAnonymous, isShareable, lifetimeMs } from './sharing.ts';
 
@@ -49,8 +50,9 @@ const mayReadAlong = ({ received, recording }: Case): boolean =>
   (recording.plot.site.preset === 'hls' && received?.headers['content-type'] !== 'text/html');
 
 /** A response never mixes versions, so it is cut if the origin no longer has the one that it began with for its client's address. */
-const isVersionGone = ({ received, page, steps, direct, visit, endedAt }: Case): boolean =>
+const isVersionGone = ({ received, recording, page, steps, direct, visit, endedAt }: Case): boolean =>
   (steps.some(({ type }) => type === 'edit' || type === 'admit' || type === 'forget') ||
+    writesOf(recording, page).some(({ at }) => at <= endedAt) ||
     page.logins.includes('address') ||
     (visit.person.has.includes('link') && page.linksExpireAt <= endedAt)) &&
   direct.some(({ stamp }) => stamp !== received?.stamps[0]?.text);
