@@ -83,7 +83,9 @@ export class Parents implements ParentFinder {
     this.#failures.own(site, status);
     if (isServerError(status)) return;
     this.#direct.set(site, { at: this.#deps.clock.monotonic(), misses: 0 });
-    if (!isRefusal(status)) this.times.measured(site, firstByteMs);
+    // A refusal is not timed, but ends an outage, of which children without their own way to the origin must learn.
+    if (isRefusal(status)) this.times.tell(site);
+    else this.times.measured(site, firstByteMs);
   }
 
   routeFor(
