@@ -178,7 +178,7 @@ export class PassSender {
       );
     }
     if (sent.stripped) {
-      if (isRenewing && !resolved.effectiveRules.settings.ignore?.includes('set-cookie')) {
+      if (isRenewing) {
         // The response may be that of a guest, so the next request keeps its cookies.
         markers.discarded(resolved, sent.stripped, 'inconclusive');
         const source = { why: miss.why, detail: 'set-cookie' } as const;
