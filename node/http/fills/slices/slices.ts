@@ -191,7 +191,8 @@ export class Slices {
         },
       };
       // The origin may refuse a slice to guests. Only a comparison can then continue a member's range with that member's own.
-      const isCompared = end - start === file.size || (isPartial && request.lane === 'personal');
+      const mayLackSlices = isPartial || !isFromStore;
+      const isCompared = end - start === file.size || (mayLackSlices && request.lane === 'personal');
       return new BodyReader(
         first,
         { start, end },

@@ -156,6 +156,8 @@ function isKept(evidence: Evidence, target: Target): boolean {
 function ofRepetition(evidence: Evidence, target: Target): Finding | undefined {
   if (!isKept(evidence, target)) return undefined;
   for (const [pop, fetches] of Map.groupBy(forClients(evidence, target), (fetch) => fetch.pop)) {
+    // A slice that waits for a connection keeps its turn, even after the lock has let another request through.
+    if (hasUsedAllConnections(evidence, pop)) continue;
     const [repeated, allowed] = evidence.isSliced(target.file)
       ? [repeatedBytes(fetches), repeatableBytes(fetches, evidence.exchangesOf(target))]
       : [bytesAfterWhole(fetches, evidence.exchangesOf(target)), 0];
@@ -164,6 +166,12 @@ function ofRepetition(evidence: Evidence, target: Target): Finding | undefined {
     if (repeated > most) return { what: 'the origin sends the same bytes twice', detail, path: target.path };
   }
   return undefined;
+}
+
+function hasUsedAllConnections({ history, setup }: Evidence, pop: number): boolean {
+  const fetches = history.fetches.filter((fetch) => fetch.pop === pop);
+  const openAt = (at: number) => fetches.filter(({ start, end }) => start <= at && at < end).length;
+  return fetches.some(({ start }) => openAt(start) >= (setup.originConnections ?? Number.NaN));
 }
 
 function repeatedBytes(fetches: readonly Fetch[]): number {
