@@ -41,7 +41,8 @@ const isLate = ({ thinkMs }: Arrival): boolean => thinkMs > TIMEOUT_MS;
 
 export function difference(one: Case): string | undefined {
   const { received, direct, arrivals, request, page, recording, startedAt } = one;
-  if (!received?.isWhole || isError(one)) return undefined;
+  // `corruption` judges a body with parts of several responses.
+  if (!received?.isWhole || isError(one) || received.stamps.length > 1) return undefined;
   const isRight = direct.some((whole) => shows(one, whole));
   if (isRight && one.own.some(({ whole }) => shows(one, whole))) return undefined;
   if (page.rule.authorize && received.status < 300 && !wasAuthorized(one))
@@ -94,6 +95,8 @@ function isNeverRenewed({ received, recording, arrivals, others, visit, request,
       (other) =>
         other.visit.person === visit.person && isAnonymous(other.request) && !other.request.headers.range,
     )
+    // A request that `authorize` has refused renews nothing, even if the origin has changed its mind since.
+    .filter((other) => !other.received?.headers['cache-status']?.includes('detail=authorize'))
     .map(({ id }) => id);
   return (
     !request.headers.range &&

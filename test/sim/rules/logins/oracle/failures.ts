@@ -57,12 +57,23 @@ const isVersionGone = ({ received, recording, page, steps, direct, visit, endedA
     (visit.person.has.includes('link') && page.linksExpireAt <= endedAt)) &&
   direct.some(({ stamp }) => stamp !== received?.stamps[0]?.text);
 
-export function corruption({ received, request, page }: Case): string | undefined {
+/** Whether the origin has called each part of a body shareable, and has given all of them the body's strong ETag. */
+const isDeclaredOne = ({ received, arrivals }: Case): boolean =>
+  received?.headers.etag?.startsWith('"') === true &&
+  received.stamps.every(({ text }) =>
+    arrivals.some(
+      (one) =>
+        one.whole.stamp === text && one.whole.headers.etag === received.headers.etag && isShareable(one),
+    ),
+  );
+
+export function corruption(one: Case): string | undefined {
+  const { received, request, page } = one;
   if (!received || request.method === 'HEAD' || ![200, 206].includes(received.status)) return undefined;
   const { status, headers, stamps, bytes, isIntact, isWhole } = received;
   if (!accepts(request, headers['content-encoding'] ?? 'identity'))
     return 'corruption: a body has a coding that its client does not accept';
-  if (stamps.length > 1) return 'corruption: a body mixes two versions';
+  if (stamps.length > 1) return isDeclaredOne(one) ? undefined : 'corruption: a body mixes two versions';
   if (!isWhole) return undefined;
   const range = status === 206 ? rangeOf(request) : undefined;
   const [start, end] = [range?.start ?? 0, Math.min(page.bytes, range?.end ?? page.bytes)];
