@@ -17,7 +17,7 @@ export type Freshened =
   | { readonly kind: 'stored'; readonly replica: Replica; readonly personal: Fields }
   /** The updated response may not be stored, so it is only for the client that asked. */
   | { readonly kind: 'personal'; readonly headers: Fields }
-  /** Another response has taken its place in the meantime, and its body is still in memory. */
+  /** Another response has taken its place in the meantime, and its body is still in memory, or is also that one's. */
   | { readonly kind: 'replaced'; readonly headers: Fields };
 
 /**
@@ -46,8 +46,9 @@ export async function freshen(
   const replica = await index.refresh(ticket, stored.replica, shared, requestedAt, receivedAt, isRoutine);
   if (replica)
     return { kind: 'stored', replica, personal: update.filter(([name]) => policy.omit.includes(name)) };
-  const isUsable = stored.replica.body && !index.purgedSince(ticket, stored.replica.tags);
-  return isUsable ? { kind: 'replaced', headers } : undefined;
+  const { key16, body, content, tags } = stored.replica;
+  const hasBody = body !== undefined || index.get(key16).some((successor) => successor.content === content);
+  return hasBody && !index.purgedSince(ticket, tags) ? { kind: 'replaced', headers } : undefined;
 }
 
 /** Turns a 304 whose result is not stored into a whole response for its client, so that the request is not repeated. */

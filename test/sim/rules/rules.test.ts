@@ -15,6 +15,8 @@ const FAILED_ONCE = [
   200009, 230249,
   // A child that holds a stale response gets one without a lifetime from its parent.
   230207,
+  // The same bytes replace a large response while a client revalidates it.
+  270322,
 ];
 const SEEDS = [...USUAL_SEEDS, ...FAILED_ONCE];
 const FEATURES = [
