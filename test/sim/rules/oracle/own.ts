@@ -45,7 +45,7 @@ function whyWrongContent(
   if (!accepts(request, received.headers.get('content-encoding') ?? 'identity'))
     return 'a client got a coding that it does not accept';
   const difference = differenceFrom(evidence.expected(exchange, source.at), request, received);
-  if (!difference) return undefined;
+  if (!difference || repeatsUsualRequest(source, exchange, evidence)) return undefined;
   // What Presage has fetched on its own is no excuse: some client must have been due this response.
   const isShared = evidence.exchangesFor(resource).some((other) => {
     if (other === exchange || other.startedAt > exchange.endedAt) return false;
@@ -59,6 +59,29 @@ function whyWrongContent(
   return isShared && difference !== 'location'
     ? undefined
     : `a client got another ${difference} than the origin would have given it`;
+}
+
+/**
+ * Whether a PoP without a client for a resource has copied it with the headers of its other clients, and the origin has
+ * chosen the language by them without saying so in Vary.
+ */
+function repeatsUsualRequest(source: Arrival, { request, resource }: Exchange, evidence: Evidence): boolean {
+  const { pop, at, response } = source;
+  const isEarlier = (one: Exchange) => one.pop === pop && one.startedAt < at;
+  const { 'accept-language': language, 'user-agent': agent } = source.request.headers;
+  return (
+    !evidence.causeOf(source) &&
+    language !== request.headers['accept-language'] &&
+    response?.status === 200 &&
+    !varyOf(response).includes('accept-language') &&
+    !evidence.exchangesFor(resource).some(isEarlier) &&
+    evidence.history.exchanges
+      .filter(isEarlier)
+      .some(
+        ({ request: { headers } }) =>
+          headers['accept-language'] === language && agent === `${headers['user-agent']} Presage`,
+      )
+  );
 }
 
 /** Returns a client's request without its unknown headers if they change nothing, which Presage may have tested. */

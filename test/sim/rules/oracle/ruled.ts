@@ -3,7 +3,7 @@ import { type Edition, REWRITTEN_PREFIX } from '../editions.ts';
 import type { Arrival, Exchange, History, Request } from '../history.ts';
 import { EffectiveRules } from './effective-rules.ts';
 import { type Evidence, isSharedDespiteCookies, type Rule, TRAVEL_MS } from './evidence.ts';
-import { narrowed } from './http.ts';
+import { hasOnlyAnalytics, narrowed } from './http.ts';
 import { forbiddenShields, mayMeetPurge, repeatedRequests } from './once.ts';
 
 /** Time for which a request that Presage makes up may follow the rules under which it was planned, virtual ms. */
@@ -162,12 +162,15 @@ function isKnownUnshareable(exchange: Exchange, effectiveRules: EffectiveRules, 
   const isStorable = ({ response }: Arrival) => response && effectiveRules.lifetimeMs(response) !== undefined;
   if (evidence.arrivalsFor(resource).some(isStorable)) return false;
   const edition = editionAt(history, pop, endedAt);
+  const hasSession = ({ request }: Exchange) => 'cookie' in request.headers && !hasOnlyAnalytics(request);
   return evidence.lessonsFor(exchange).some((one) => {
     const earlier = new EffectiveRules(history.settings.editions[edition] ?? [], one.request, one.address);
     return (
       editionAt(history, pop, one.startedAt - TRAVEL_MS) === edition &&
       !earlier.isBypassed &&
       earlier.keyedTarget === effectiveRules.keyedTarget &&
+      // The response to a session says nothing about other clients.
+      (!hasSession(one) || hasSession(exchange)) &&
       evidence.arrivalsOf(one).every(({ request }) => !changedPart(request, earlier.forwarded))
     );
   });
