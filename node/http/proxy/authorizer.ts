@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { coded } from '../../../protocol/core/errors.ts';
 import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
 import { isSigned } from '../../../protocol/sites/key.ts';
 import { followsTo } from '../../../protocol/sites/origins.ts';
@@ -7,10 +8,11 @@ import type { Exchange } from '../admission/exchange.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Reply, withCookiesOf } from '../cache/reply.ts';
+import { failureReply } from '../delivery/errors.ts';
 import { discard } from '../origins/bodies.ts';
 import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
 import { targetOf } from '../origins/redirects.ts';
-import type { Fields } from '../semantics/fields.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { expiryOf, isPresigned } from '../semantics/signatures.ts';
@@ -49,7 +51,16 @@ export class Authorizer {
   /** Returns the reply of `read` if the client may use the cache, and otherwise that of the origin. Throws `ORIGIN_*`. */
   async guard(exchange: Exchange, read: () => Promise<Reply>): Promise<Reply> {
     const heads: Fields[] = [];
-    const reply = (await this.#refusalOf(exchange, heads)) ?? (await read());
+    let reply: Reply;
+    try {
+      reply = (await this.#refusalOf(exchange, heads)) ?? (await read());
+    } catch (error) {
+      // Turn a later failure of the origin into a reply, because only that can carry the client's new session.
+      const failure = coded(error);
+      if (!failure.code.startsWith('ORIGIN_') || !heads.some((head) => firstOf(head, 'set-cookie')))
+        throw error;
+      reply = failureReply(failure, this.#context.pop, SOURCE.why, SOURCE.detail);
+    }
     return heads.reduceRight((later, head) => withCookiesOf(later, head), reply);
   }
 
