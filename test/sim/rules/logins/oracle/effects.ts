@@ -22,8 +22,8 @@ function lostSession({ caused, received, recording, page, request }: Case): stri
   const isPiece = ({ request: { headers } }: Arrival) =>
     page.rule.authorize && ![undefined, request.headers.range, PROBED_RANGE].includes(headers.range);
   const firstLate = caused.find((one) => isPiece(one) || (broken && one.id > broken.id));
-  const changes = caused.filter((one) => changesSession(one) && (!firstLate || one.id < firstLate.id));
-  if (changes.length === 0) return undefined;
+  const changes = caused.filter(changesSession);
+  if (!changes.some(({ id }) => !firstLate || id < firstLate.id)) return undefined;
   const lines = received?.headers['set-cookie']?.split(/, ?/) ?? [];
   return changes.some(({ headers }) => lines.includes(headers['set-cookie'] ?? ''))
     ? undefined

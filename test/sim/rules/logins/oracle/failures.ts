@@ -34,7 +34,9 @@ export function failure(one: Case): string | undefined {
   const cause = causes.find(Boolean) ?? '';
   if (!received || isError(one))
     return `failure: a request gets ${received?.status ?? 'no response'}${cause}`;
-  const needsFirstSource = isVersionGone(one) && (deaths.length > 0 || mayReadAlong(one));
+  // A response with a new session names its own picture, so it has other bytes.
+  const differs = one.page.hasPicture && one.caused.some(({ headers }) => 'set-cookie' in headers);
+  const needsFirstSource = (differs || isVersionGone(one)) && (deaths.length > 0 || mayReadAlong(one));
   if (!received.isWhole) return needsFirstSource ? undefined : `failure: a download is cut${cause}`;
   // The reader of a stalled body tries one other source. If that has other bytes, it waits, and spares the origin.
   if (needsFirstSource && faults.some(({ fault }) => fault === 'stall')) return undefined;
@@ -111,6 +113,9 @@ export function stampede(one: Case): string | undefined {
       !visit.leavesMs &&
       Object.keys(visit.headers).length === 0,
   );
+  // The lock ends, also if a parent has kept the first request waiting.
+  if (plain.some(({ startedAt, endedAt }) => startedAt + LOCK_MS <= last.at && last.at < endedAt))
+    return undefined;
   const together = ofGuests.filter(
     ({ at, whole, request }) =>
       whole.status === 200 &&
