@@ -169,7 +169,8 @@ function isKnownUnshareable(exchange: Exchange, effectiveRules: EffectiveRules, 
       editionAt(history, pop, one.startedAt - TRAVEL_MS) === edition &&
       !earlier.isBypassed &&
       earlier.keyedTarget === effectiveRules.keyedTarget &&
-      // The response to a session says nothing about other clients.
+      // A range says nothing about its file, and the response to a session nothing about other clients.
+      one.received?.status !== 206 &&
       (!hasSession(one) || hasSession(exchange)) &&
       evidence.arrivalsOf(one).every(({ request }) => !changedPart(request, earlier.forwarded))
     );

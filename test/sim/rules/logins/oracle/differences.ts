@@ -179,8 +179,10 @@ function isWithdrawn({ others, arrivals, startedAt, page }: Case, sources: reado
       .filter((later) => later.at > expiry && isAnswered(later) && isWithdrawal(later))
       .flatMap(readersOf)
       .some(
-        ({ visit, request, endedAt }) =>
+        ({ visit, request, endedAt, received }) =>
           holders.includes(visit.person.pop) &&
+          // The response for one variant withdraws no other.
+          !received?.headers['cache-status']?.includes('fwd=vary-miss') &&
           sources.every((source) => source.whole.status === 200 && mayServe(source, request)) &&
           endedAt + SLACK_MS < startedAt,
       )

@@ -63,7 +63,8 @@ function spentQuota(one: Case): string | undefined {
 function refusedWrite({ received, copy, recording, page, request, endedAt }: Case): string | undefined {
   if (received?.status !== 412 || !copy || (page.rule.compress && copy.headers['content-encoding']))
     return undefined;
-  const { stamp, headers } = representationOf(recording, page, { ...request, method: 'GET' }, endedAt);
+  const at = recording.arrivals[Number(received.headers[ARRIVAL_ID])]?.at ?? endedAt;
+  const { stamp, headers } = representationOf(recording, page, { ...request, method: 'GET' }, at);
   return copy.stamps[0]?.text === stamp && headers.etag?.startsWith('"')
     ? 'effect: a client cannot write with the ETag that it has read'
     : undefined;
