@@ -12,6 +12,9 @@ const RESERVES = { usual: 1, stream: 1.5 };
 const USES = ['usual', 'stream'] as const;
 type Use = (typeof USES)[number];
 
+/** The most open files that one stream takes: the connections of its client and to its origin. */
+export const STREAM_FILES = 2;
+
 /** A busy connection or stream is closed only for a network that will have less than half as many. */
 export const BUSY_FACTOR = 2;
 /** Time without traffic after which an idle connection or stream makes room, real ms. Until then, a request may be on its way. */
@@ -42,11 +45,16 @@ const OWN_DESCRIPTORS: Descriptors = {
 /** Keeps a reserve of descriptors for the store, the peers and short requests. */
 export class OpenFiles {
   readonly limit: number | undefined;
+  /** The streams that fit between both reserves. So many are no cause of a shortage. */
+  readonly guaranteedStreams: number;
+  readonly #reserve: number;
   readonly #metrics: Metrics;
   readonly #descriptors: Descriptors;
 
   constructor(metrics: Metrics, descriptors = OWN_DESCRIPTORS) {
     this.limit = descriptors.limit();
+    this.#reserve = Math.min(OTHER_FILES, RESERVED_SHARE * (this.limit ?? Number.POSITIVE_INFINITY));
+    this.guaranteedStreams = ((RESERVES.stream - RESERVES.usual) * this.#reserve) / STREAM_FILES;
     this.#metrics = metrics;
     this.#descriptors = descriptors;
   }
@@ -55,8 +63,7 @@ export class OpenFiles {
   shortage(): Use | undefined {
     const { limit = Number.POSITIVE_INFINITY } = this;
     const used = this.#descriptors.used();
-    const reserve = Math.min(OTHER_FILES, RESERVED_SHARE * limit);
-    return USES.find((use) => used >= limit - RESERVES[use] * reserve);
+    return USES.find((use) => used >= limit - RESERVES[use] * this.#reserve);
   }
 
   /** Whether only the reserve is left for a use. Counts that as a rejection. */

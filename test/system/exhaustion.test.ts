@@ -1,7 +1,9 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
+import { setTimeout } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../node/admin/rpc/methods/methods.ts';
+import { QUIET_MS } from '../../node/platform/open-files.ts';
 import { peakMiBOf } from '../bench/crowds/contenders.ts';
 import { type Daemon, http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { GREETING, get, initialWindow, join } from '../integration/http/http2/raw-client.ts';
@@ -62,6 +64,17 @@ async function visit(pop: Daemon, name: string): Promise<void> {
   }
 }
 
+/** Opens event streams, each from a network of its own. */
+async function subscribe(pop: Daemon, count: number): Promise<void> {
+  const port = Number(new URL(pop.ready.http ?? '').port);
+  for (let number = 0; number < count; number += 1) {
+    const socket = connect({ host: '127.0.0.1', port, localAddress: `127.1.${number}.1` });
+    onTestFinished(() => void socket.destroy());
+    socket.write(`GET /events/other${number} HTTP/1.1\r\nHost: a\r\n\r\n`);
+    expect(String(await once(socket, 'data')), pop.log()).toContain('HTTP/1.1 200');
+  }
+}
+
 const rejected = async (pop: Daemon, limit: string) =>
   (await pop.rpc<Result<'status'>>('status')).limits.find(({ name }) => name === limit)?.rejected;
 
@@ -108,13 +121,14 @@ describe.runIf(hasLoopbackNetwork()).each([
     await attack(pop, 700, (number) => `GET /events/${number} HTTP/1.1\r\nHost: a\r\n\r\n`);
     await expect.poll(() => rejected(pop, 'process.files')).toBeGreaterThan(0);
     await visit(pop, 'page');
-    for (let number = 0; number < 10; number += 1) {
-      const port = Number(new URL(pop.ready.http ?? '').port);
-      const socket = connect({ host: '127.0.0.1', port, localAddress: `127.1.${number}.1` });
-      onTestFinished(() => void socket.destroy());
-      socket.write(`GET /events/other${number} HTTP/1.1\r\nHost: a\r\n\r\n`);
-      expect(String(await once(socket, 'data')), pop.log()).toContain('HTTP/1.1 200');
-    }
+    await subscribe(pop, 10);
     expect(pop.log()).not.toContain('EMFILE');
+  });
+
+  it('opens streams for others when the idle connections of one network make files short', async () => {
+    const pop = await start(flags, ['prlimit', '--nofile=1024']);
+    await attack(pop, 600, () => '');
+    await setTimeout(QUIET_MS + 500);
+    await subscribe(pop, 120);
   });
 });

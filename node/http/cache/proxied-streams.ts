@@ -1,17 +1,14 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
-import { BUSY_FACTOR, type OpenFiles, QUIET_MS } from '../../platform/open-files.ts';
+import { BUSY_FACTOR, type OpenFiles, QUIET_MS, STREAM_FILES } from '../../platform/open-files.ts';
 import type { Permit } from '../admission/quotas.ts';
 
 // Streams keep their open files for any time, so a new one cannot wait for them. They are shared as connections are.
 //
 // One network has opened WebSockets until only the reserve is left. A client of another network opens one, and the first
 // network loses the one that has been silent for longest. That continues until both have about as many. A new stream is
-// refused only if no network has more than its own.
-
-/** The most open files that one stream takes: the connections of its client and to its origin. */
-const STREAM_FILES = 2;
+// refused only if no network has more than its own. If connections have taken the files instead, some streams still open.
 
 export type StreamKind = 'tunnels' | 'events' | 'grpc' | 'uploads';
 
@@ -70,7 +67,7 @@ export class ProxiedStreams {
     // Exempt uploads: writes are refused last, and they queue for the origin, so they cannot use up the open files.
     if (kind !== 'uploads' && this.#deps.files.areShort('stream')) {
       if (onShort) onShort();
-      else this.#makeRoom(network);
+      else if (this.#lasting >= this.#deps.files.guaranteedStreams) this.#makeRoom(network);
     }
     const own = this.#holders.get(network) ?? new Set();
     const stream: OpenStream = {
@@ -91,6 +88,11 @@ export class ProxiedStreams {
     signal.addEventListener('abort', stream.close);
     metrics.count('http_streams_total', { kind });
     return stream;
+  }
+
+  get #lasting(): number {
+    const { tunnels, events, grpc } = this.#kinds;
+    return tunnels.size + events.size + grpc.size;
   }
 
   /** Frees the files for a stream of a network, or throws `HTTP_OVERLOADED`. */

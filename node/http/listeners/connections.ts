@@ -5,7 +5,7 @@ import { prefixOf } from '../../platform/address.ts';
 import { Gate } from '../../platform/gate.ts';
 import type { Machine } from '../../platform/machine.ts';
 import type { Lack, Memory } from '../../platform/memory.ts';
-import { BUSY_FACTOR, QUIET_MS } from '../../platform/open-files.ts';
+import { BUSY_FACTOR, QUIET_MS, STREAM_FILES } from '../../platform/open-files.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { type ServedConnection, WAITING_BYTES } from '../messages/served-connection.ts';
@@ -93,7 +93,7 @@ export class Connections {
       socket.destroy();
       return;
     }
-    if (shortage) this.#freeFileForStream(size());
+    if (shortage) this.#freeFilesForStream(size());
     const isFree = this.#gate.isFree(client, 'read');
     const connection: Counted = { socket, client, served, openedAt: this.#deps.clock.monotonic() };
     this.#clients.set(client, own.add(connection));
@@ -197,17 +197,16 @@ export class Connections {
     return true;
   }
 
-  /** Streams stop before connections do, so the idle connections of one network could keep all others from opening any. */
-  #freeFileForStream(size: number): void {
+  /** Streams stop before connections do, so the idle connections of one network could keep all others from opening more. */
+  #freeFilesForStream(size: number): void {
     const now = this.#deps.clock.monotonic();
     const hoarding = Math.max(GUARANTEED, BUSY_FACTOR * (size + 1));
     for (const [client, own] of this.#clients) {
       if (own.size + this.#shared.elsewhere(client) <= hoarding) continue;
       // Spare young connections, whose requests may be on their way: a crowd opens many at the same time.
-      const idle = [...own].find((one) => isIdle(one) && now - one.openedAt >= QUIET_MS);
-      if (!idle) continue;
-      this.#close(idle);
-      return;
+      const idle = [...own].filter((one) => isIdle(one) && now - one.openedAt >= QUIET_MS);
+      for (const one of idle.slice(0, STREAM_FILES)) this.#close(one);
+      if (idle.length > 0) return;
     }
   }
 

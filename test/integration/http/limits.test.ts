@@ -278,8 +278,8 @@ describe.runIf(hasLoopbackNetwork()).each([0, 1])('Streams with %i threads', (th
     onTestFinished(() => void server.close());
     // Three streams take all files that streams may have.
     const files = new OpenFiles(new CountingMetrics(), {
-      limit: () => 64,
-      used: () => 34 + 2 * sockets.size,
+      limit: () => 32,
+      used: () => 14 + 2 * sockets.size,
     });
     await begin({
       threads,

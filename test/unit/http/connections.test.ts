@@ -48,7 +48,7 @@ const deps = {
 };
 
 describe('Connections', () => {
-  it('closes an idle one of a large network for each newcomer while streams lack files', async () => {
+  it('closes two idle ones of a large network for each newcomer while streams lack files', async () => {
     const clock = new StepClock();
     const files = new OpenFiles(deps.metrics, { limit: () => 2_048, used: () => 1_280 });
     const connections = new Connections(16_384, { ...deps, clock, files });
@@ -56,7 +56,7 @@ describe('Connections', () => {
     open(connections, ['10.0.2.1']);
     await clock.advance(2_000);
     open(connections, ['10.0.1.1', '10.0.3.1']);
-    expect(large.flatMap(({ destroyed }, at) => (destroyed ? [at] : []))).toEqual([1]);
+    expect(large.flatMap(({ destroyed }, at) => (destroyed ? [at] : []))).toEqual([1, 2]);
   });
 
   it.each(['10.9.9.9!', '192.0.2.1!'])('lets %s use all connections', (address) => {

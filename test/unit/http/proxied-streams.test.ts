@@ -9,14 +9,14 @@ import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
 function start(count: number, filesOfEach = 2) {
   const [clock, metrics, cut] = [new StepClock(), new CountingMetrics(), [] as string[]];
   let used = 0;
-  const files = new OpenFiles(metrics, { limit: () => 2_048, used: () => used });
+  const files = new OpenFiles(metrics, { limit: () => 32, used: () => used });
   const streams = new ProxiedStreams({ clock, metrics, files });
   const open = (network: string, name = network, held = 2) => {
     const permit = { network, signal: new Cancellation(), abandon: () => void cut.push(name) };
     return streams.open('events', permit as Partial<Permit> as Permit, held);
   };
   const held = Array.from({ length: count }, (_, at) => open('large', `large ${at}`, filesOfEach));
-  used = 1_280;
+  used = 20;
   return { clock, cut, open, held };
 }
 
@@ -37,6 +37,14 @@ describe('When open files are short for streams', () => {
     open('small');
     expect(() => open('small')).toThrow('open files');
     expect(cut).toEqual(['large 0']);
+  });
+
+  it('they open without a cut, until they hold half of a reserve', () => {
+    const { cut, open } = start(0);
+    open('large');
+    open('large');
+    expect(() => open('large')).toThrow('open files');
+    expect(cut).toEqual([]);
   });
 
   it('two are cut if each frees only one file', () => {
