@@ -66,7 +66,7 @@ function weightOf({ setup }: Evidence, { visit, progress }: Exchange, page: Exch
 
 /** Returns how long other fetches may keep all connections to the origin. Only a download in slices can give way. */
 function connectionMs(evidence: Evidence, exchange: Exchange, connections: number): number {
-  const { thinkMs, originMs, originBytesPerMs } = evidence.setup;
+  const { thinkMs, originMs, originBytesPerMs, cutOff } = evidence.setup;
   const fetches = evidence.history.fetches.filter((fetch) => overlap(fetch, exchange));
   const busyMs = sum(fetches, (fetch) => {
     const { file, person, headers, fault, bytes, start, end } = fetch;
@@ -88,8 +88,13 @@ function connectionMs(evidence: Evidence, exchange: Exchange, connections: numbe
       ? Math.min(other.end, exchange.end) - Math.max(other.start, exchange.start)
       : 0,
   );
+  // The origin records no request whose connection it refuses, but that keeps its place for a round trip.
+  const refused = evidence.history.exchanges.filter(
+    (other) => other.visit.pop === cutOff && exchange.visit.pop === cutOff && overlap(other, exchange),
+  );
+  const refusedMs = refused.length * 2 * Math.max(...originMs);
   // One network gets at most half of the connections, and paused downloads may keep a quarter.
-  return (busyMs + passedMs) / (connections / 4);
+  return (busyMs + passedMs + refusedMs) / (connections / 4);
 }
 
 const networkOf = (address: string): string => address.replace(/\.\d+$/, '');
