@@ -46,7 +46,9 @@ export class Evaluator {
   /** Ends a fill whose response no client may get. */
   discard(fill: Fill, why: Discarded): FillOutcome {
     fill.withdraw();
-    this.#fills.cacheability.explain(fill.key16, 'cookie');
+    // Keep a known reason, or the attempt of a child would make this PoP strip its own requests again.
+    const { cacheability } = this.#fills;
+    cacheability.explain(fill.key16, cacheability.whyUncacheable(fill.key16) ?? 'cookie');
     return { kind: 'discarded', why };
   }
 

@@ -17,6 +17,8 @@ const FAILED_ONCE = [
   230207,
   // The same bytes replace a large response while a client revalidates it.
   270322,
+  // A parent that knows a URL to have no lifetime discards the response to a child's request without cookies.
+  271141,
 ];
 const SEEDS = [...USUAL_SEEDS, ...FAILED_ONCE];
 const FEATURES = [
