@@ -110,6 +110,9 @@ function whyOutdated(evidence: Evidence, exchange: Exchange, successor: Revision
   // The time that the origin takes for a head does not count against its lifetime.
   const { thinkMs, originMs } = evidence.setup;
   const freshMs = (evidence.lifetimeMsOf(file) ?? 0) + thinkMs + 2 * Math.max(...originMs) + ROUNDING_MS;
-  const isFailing = evidence.fetchesOf(exchange).some((fetch) => fetch.fault && overlap(fetch, exchange));
+  // An origin that is down records no fetch.
+  const isFailing =
+    evidence.during(exchange, ['outage']).length > 0 ||
+    evidence.fetchesOf(exchange).some((fetch) => fetch.fault && overlap(fetch, exchange));
   return start > successor.at + freshMs && !isFailing ? 'an expired edition is served' : undefined;
 }

@@ -230,7 +230,7 @@ function fromPeersAtMost(evidence: Evidence, target: Target, pop: number): numbe
   const attempts =
     1 + changesOf(evidence, target) + evidence.fetchesOf(target).filter(({ fault }) => fault).length;
   const needed = sum(exchanges, (exchange) => neededFor(evidence, exchange, PARENT_WINDOW_BYTES));
-  const replicated = evidence.setup.ownRequests === 'off' ? 0 : size;
+  const replicated = evidence.setup.ownRequests === 'off' ? 0 : bytesOfPull(evidence, size);
   const lost = sum(exchanges, (exchange) => mayBeLost(evidence, exchange));
   // Nobody reads along with a body that cannot be continued, so the cache lock lets a further request through.
   const outlastsLock =
@@ -242,7 +242,11 @@ function fromPeersAtMost(evidence: Evidence, target: Target, pop: number): numbe
   return bytes + MESSAGE_BYTES * (exchanges.length + bytes / MIB);
 }
 
-/** A PoP pulls each edition once, and may ask a second peer for a chunk that is late. */
+/** A pull may ask a second peer for a chunk that is late. */
+const bytesOfPull = ({ setup }: Evidence, size: number): number =>
+  size + Math.min(size, setup.pops > 2 ? 2 * MIB : 0);
+
+/** A PoP pulls each edition once. */
 function pulledAtMost(evidence: Evidence, target: Target): number {
   const size = largestSizeOf(evidence, target);
   const editions =
@@ -250,7 +254,7 @@ function pulledAtMost(evidence: Evidence, target: Target): number {
   // What is being pulled for a client is given up when it leaves.
   const left = evidence.exchangesOf(target).filter(({ ending }) => ending === 'left').length;
   const abandoned = left * (evidence.isSliced(target.file) ? AHEAD_BYTES : size);
-  return editions * (size + Math.min(size, evidence.setup.pops > 2 ? 2 * MIB : 0)) + abandoned;
+  return editions * bytesOfPull(evidence, size) + abandoned;
 }
 
 /** Returns the bytes that other PoPs may send for a request without their being stored. */

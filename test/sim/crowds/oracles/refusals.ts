@@ -116,6 +116,8 @@ function competes(evidence: Evidence, exchange: Exchange): boolean {
     evidence.isSliced(file) && evidence.exchangesOf(exchange).every((one) => evidence.isAnonymous(one));
   return (
     !isPlain ||
+    // After a purge, a PoP goes directly, and does not wait for the end of its parent's response.
+    (evidence.setup.pops > 1 && evidence.during(exchange, ['purge', 'write']).length > 0) ||
     evidence.history.exchanges.some(
       (other) =>
         other !== exchange && other.address === address && (other.path !== path || overlap(other, exchange)),
