@@ -230,7 +230,9 @@ function fromPeersAtMost(evidence: Evidence, target: Target, pop: number): numbe
   const attempts =
     1 + changesOf(evidence, target) + evidence.fetchesOf(target).filter(({ fault }) => fault).length;
   const needed = sum(exchanges, (exchange) => neededFor(evidence, exchange, PARENT_WINDOW_BYTES));
-  const replicated = evidence.setup.ownRequests === 'off' ? 0 : bytesOfPull(evidence, size);
+  // A PoP that cannot reach the origin may pull an expired copy, and then gets all of the file again from its parent.
+  const mayPull = evidence.setup.ownRequests !== 'off' || pop === evidence.setup.cutOff;
+  const replicated = mayPull ? bytesOfPull(evidence, size) : 0;
   const lost = sum(exchanges, (exchange) => mayBeLost(evidence, exchange));
   // Nobody reads along with a body that cannot be continued, so the cache lock lets a further request through.
   const outlastsLock =
