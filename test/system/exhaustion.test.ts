@@ -1,6 +1,5 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
-import { setTimeout } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { QUIET_MS } from '../../node/platform/open-files.ts';
@@ -8,6 +7,7 @@ import { peakMiBOf } from '../bench/crowds/contenders.ts';
 import { type Daemon, http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { GREETING, get, initialWindow, join } from '../integration/http/http2/raw-client.ts';
 import { startOrigin } from '../integration/http/origin.ts';
+import { elapse } from '../support/real-time.ts';
 import { hasLoopbackNetwork } from '../support/system.ts';
 
 const [HOSTILE, VISITOR] = ['127.0.66.1', '127.0.7.1'];
@@ -128,7 +128,7 @@ describe.runIf(hasLoopbackNetwork()).each([
   it('opens streams for others when the idle connections of one network make files short', async () => {
     const pop = await start(flags, ['prlimit', '--nofile=1024']);
     await attack(pop, 600, () => '');
-    await setTimeout(QUIET_MS + 500);
+    await elapse(QUIET_MS + 500, 'expiry');
     await subscribe(pop, 120);
   });
 });
