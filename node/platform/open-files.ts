@@ -8,7 +8,9 @@ const OTHER_FILES = 2_048;
 const RESERVED_SHARE = 1 / 4;
 
 /** Multiples of that reserve. Streams stop first, or they would leave no file for the connections of other clients. */
-const RESERVES = { usual: 1, stream: 1.5 };
+const RESERVES = { usual: 1, stream: 2 };
+/** Share of the reserve for streams that open although files are short for them. */
+const OVERDRAFT_SHARE = 1 / 2;
 const USES = ['usual', 'stream'] as const;
 type Use = (typeof USES)[number];
 
@@ -45,8 +47,8 @@ const OWN_DESCRIPTORS: Descriptors = {
 /** Keeps a reserve of descriptors for the store, the peers and short requests. */
 export class OpenFiles {
   readonly limit: number | undefined;
-  /** The streams that fit between both reserves. So many are no cause of a shortage. */
-  readonly guaranteedStreams: number;
+  /** How many streams that opened during a shortage may be open. */
+  readonly overdraftStreams: number;
   readonly #reserve: number;
   readonly #metrics: Metrics;
   readonly #descriptors: Descriptors;
@@ -54,7 +56,7 @@ export class OpenFiles {
   constructor(metrics: Metrics, descriptors = OWN_DESCRIPTORS) {
     this.limit = descriptors.limit();
     this.#reserve = Math.min(OTHER_FILES, RESERVED_SHARE * (this.limit ?? Number.POSITIVE_INFINITY));
-    this.guaranteedStreams = ((RESERVES.stream - RESERVES.usual) * this.#reserve) / STREAM_FILES;
+    this.overdraftStreams = (OVERDRAFT_SHARE * this.#reserve) / STREAM_FILES;
     this.#metrics = metrics;
     this.#descriptors = descriptors;
   }

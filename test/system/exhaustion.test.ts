@@ -129,6 +129,14 @@ describe.runIf(hasLoopbackNetwork()).each([
     const pop = await start(flags, ['prlimit', '--nofile=1024']);
     await attack(pop, 600, () => '');
     await elapse(QUIET_MS + 500, 'expiry');
-    await subscribe(pop, 120);
+    // Misses take and free files too, so those that a newcomer has freed may be gone when its stream opens.
+    let isDone = false;
+    const streams = subscribe(pop, 120).finally(() => {
+      isDone = true;
+    });
+    const pages = async () => {
+      for (let round = 0; !isDone; round += 1) await visit(pop, `page${round}`);
+    };
+    await Promise.all([streams, pages()]);
   });
 });

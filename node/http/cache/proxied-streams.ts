@@ -8,7 +8,10 @@ import type { Permit } from '../admission/quotas.ts';
 //
 // One network has opened WebSockets until only the reserve is left. A client of another network opens one, and the first
 // network loses the one that has been silent for longest. That continues until both have about as many. A new stream is
-// refused only if no network has more than its own. If connections have taken the files instead, some streams still open.
+// refused only if no network has more than its own.
+//
+// The first streams of a shortage open without that, on an overdraft. The shortage may be one of idle connections, which
+// only the next connection closes, or anything else in the process may have just taken the files that were freed.
 
 export type StreamKind = 'tunnels' | 'events' | 'grpc' | 'uploads';
 
@@ -39,6 +42,7 @@ export class ProxiedStreams {
   readonly #kinds: Readonly<Record<StreamKind, Set<ProxiedStream>>>;
   /** The streams whose end would free files, by client network. */
   readonly #holders = new Map<string, Set<OpenStream>>();
+  readonly #overdraft = new Set<OpenStream>();
 
   constructor(deps: ProxiedStreamsDeps) {
     const max = deps.files.limit ?? 0;
@@ -61,14 +65,12 @@ export class ProxiedStreams {
    * `HTTP_OVERLOADED`.
    */
   open(kind: StreamKind, { network, signal, abandon }: Permit, files = 0): ProxiedStream {
-    const { clock, metrics, onShort } = this.#deps;
+    const { clock, metrics } = this.#deps;
     const open = this.#kinds[kind];
     signal.throwIfAborted();
     // Exempt uploads: writes are refused last, and they queue for the origin, so they cannot use up the open files.
-    if (kind !== 'uploads' && this.#deps.files.areShort('stream')) {
-      if (onShort) onShort();
-      else if (this.#lasting >= this.#deps.files.guaranteedStreams) this.#makeRoom(network);
-    }
+    const isShort = kind !== 'uploads' && this.#deps.files.shortage() !== undefined;
+    if (isShort) this.#relieve(network);
     const own = this.#holders.get(network) ?? new Set();
     const stream: OpenStream = {
       files,
@@ -79,20 +81,27 @@ export class ProxiedStreams {
       },
       close: () => {
         open.delete(stream);
+        this.#overdraft.delete(stream);
         if (own.delete(stream) && own.size === 0) this.#holders.delete(network);
       },
       cut: abandon,
     };
     open.add(stream);
+    if (isShort && this.#mayOverdraw) this.#overdraft.add(stream);
     if (files > 0) this.#holders.set(network, own.add(stream));
     signal.addEventListener('abort', stream.close);
     metrics.count('http_streams_total', { kind });
     return stream;
   }
 
-  get #lasting(): number {
-    const { tunnels, events, grpc } = this.#kinds;
-    return tunnels.size + events.size + grpc.size;
+  get #mayOverdraw(): boolean {
+    return this.#overdraft.size < this.#deps.files.overdraftStreams;
+  }
+
+  #relieve(network: string): void {
+    const { files, onShort } = this.#deps;
+    if (onShort) onShort();
+    else if (!this.#mayOverdraw && files.areShort('stream')) this.#makeRoom(network);
   }
 
   /** Frees the files for a stream of a network, or throws `HTTP_OVERLOADED`. */

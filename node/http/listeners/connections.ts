@@ -201,12 +201,16 @@ export class Connections {
   #freeFilesForStream(size: number): void {
     const now = this.#deps.clock.monotonic();
     const hoarding = Math.max(GUARANTEED, BUSY_FACTOR * (size + 1));
+    let freed = 0;
     for (const [client, own] of this.#clients) {
       if (own.size + this.#shared.elsewhere(client) <= hoarding) continue;
       // Spare young connections, whose requests may be on their way: a crowd opens many at the same time.
-      const idle = [...own].filter((one) => isIdle(one) && now - one.openedAt >= QUIET_MS);
-      for (const one of idle.slice(0, STREAM_FILES)) this.#close(one);
-      if (idle.length > 0) return;
+      for (const one of own) {
+        if (now - one.openedAt < QUIET_MS) break;
+        if (!isIdle(one)) continue;
+        this.#close(one);
+        if (++freed === STREAM_FILES) return;
+      }
     }
   }
 

@@ -5,8 +5,8 @@ import { Cancellation } from '../../../node/http/messages/cancellation.ts';
 import { OpenFiles } from '../../../node/platform/open-files.ts';
 import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
 
-/** Lets one network open streams, and then makes files short. */
-function start(count: number, filesOfEach = 2) {
+/** Lets one network open streams, and then makes files short. Two more networks use up the overdraft. */
+function start(count: number, filesOfEach = 2, overdrawing = ['first', 'second']) {
   const [clock, metrics, cut] = [new StepClock(), new CountingMetrics(), [] as string[]];
   let used = 0;
   const files = new OpenFiles(metrics, { limit: () => 32, used: () => used });
@@ -17,7 +17,8 @@ function start(count: number, filesOfEach = 2) {
   };
   const held = Array.from({ length: count }, (_, at) => open('large', `large ${at}`, filesOfEach));
   used = 20;
-  return { clock, cut, open, held };
+  for (const network of overdrawing) open(network);
+  return { clock, cut, open, held, metrics };
 }
 
 describe('When open files are short for streams', () => {
@@ -39,11 +40,14 @@ describe('When open files are short for streams', () => {
     expect(cut).toEqual(['large 0']);
   });
 
-  it('they open without a cut, until they hold half of a reserve', () => {
-    const { cut, open } = start(0);
+  it.each([0, 4])('they take half of a reserve more, beside %i older ones', (older) => {
+    const { cut, open, metrics } = start(older, 2, []);
+    const first = open('large');
     open('large');
-    open('large');
+    expect(metrics.counts.get('limit_rejected_total process.files')).toBeUndefined();
     expect(() => open('large')).toThrow('open files');
+    first.close();
+    open('large');
     expect(cut).toEqual([]);
   });
 
