@@ -112,7 +112,7 @@ function whyOutdated(evidence: Evidence, exchange: Exchange, successor: Revision
   const freshMs = (evidence.lifetimeMsOf(file) ?? 0) + thinkMs + 2 * Math.max(...originMs) + ROUNDING_MS;
   // An origin that is down records no fetch.
   const isFailing =
-    evidence.during(exchange, ['outage']).length > 0 ||
+    evidence.hasNoOrigin(exchange) ||
     evidence.fetchesOf(exchange).some((fetch) => fetch.fault && overlap(fetch, exchange));
   return start > successor.at + freshMs && !isFailing ? 'an expired edition is served' : undefined;
 }

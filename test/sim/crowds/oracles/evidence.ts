@@ -57,6 +57,13 @@ export class Evidence {
     );
   }
 
+  /** Whether a request meets an outage for which no spare stands in. A silent origin can use up its time. */
+  hasNoOrigin(period: Period, lingerMs = 0): boolean {
+    return this.during(period, ['outage'], lingerMs).some(
+      ({ action }) => this.setup.second !== 'spare' || (action.type === 'outage' && action.how === 'silent'),
+    );
+  }
+
   /** Whether any PoP lacks one of these things during a period. A PoP takes up to a second to notice the end. */
   lacks(period: Period, ...things: Shortage[]): boolean {
     return this.during(period, ['shortage'], 1_000).some(

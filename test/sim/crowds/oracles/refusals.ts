@@ -94,12 +94,8 @@ function hasWaitedTooLong(evidence: Evidence, exchange: Exchange): boolean {
 }
 
 function hasOriginFailed(evidence: Evidence, exchange: Exchange): boolean {
-  const hasSpare = evidence.setup.second === 'spare';
-  const isOut = evidence
-    .during(exchange, ['outage'], AFTERMATH_MS)
-    .some(({ action }) => !hasSpare || (action.type === 'outage' && action.how === 'silent'));
   return (
-    isOut ||
+    evidence.hasNoOrigin(exchange, AFTERMATH_MS) ||
     evidence.fetchesOf(exchange).some((fetch) => {
       const { fault } = fetch;
       if (!fault || !overlap(fetch, exchange, AFTERMATH_MS)) return false;
@@ -117,7 +113,8 @@ function competes(evidence: Evidence, exchange: Exchange): boolean {
   return (
     !isPlain ||
     // After a purge, a PoP goes directly, and does not wait for the end of its parent's response.
-    (evidence.setup.pops > 1 && evidence.during(exchange, ['purge', 'write']).length > 0) ||
+    (evidence.setup.pops > 1 &&
+      evidence.during(exchange, ['purge', 'write']).some((event) => event.path === path)) ||
     evidence.history.exchanges.some(
       (other) =>
         other !== exchange && other.address === address && (other.path !== path || overlap(other, exchange)),

@@ -15,6 +15,9 @@ export const isPlain = (request: Request): boolean =>
 export const hasOnlyAnalytics = ({ headers }: Pick<Request, 'headers'>): boolean =>
   /^_ga=[^;,]*$/.test(headers.cookie ?? '');
 
+export const hasSession = (request: Pick<Request, 'headers'>): boolean =>
+  'cookie' in request.headers && !hasOnlyAnalytics(request);
+
 /** Whether a URL grants access in a way that Presage knows. */
 export const hasCredential = ({ target }: Request): boolean =>
   /[?&](token|signature|x-amz-signature)=/i.test(target);

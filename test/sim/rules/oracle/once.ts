@@ -9,7 +9,7 @@ import {
 } from '../history.ts';
 import { PLAIN_HOST } from '../settings.ts';
 import { type Evidence, type Finding, isMarked, type Rule, TRAVEL_MS } from './evidence.ts';
-import { hasCredential, hasOnlyAnalytics, isPlain, isSafe, varyOf } from './http.ts';
+import { hasCredential, hasSession, isPlain, isSafe, varyOf } from './http.ts';
 import { wastedRequests } from './waste.ts';
 
 /** Number of useless responses for a pattern of URLs after which a PoP must have stopped prefetching it. */
@@ -98,7 +98,7 @@ const mayMeetWithdrawal = (
         one.answeredAt <= endedAt &&
         (one.response?.status ?? 500) < 500 &&
         ![206, 304].includes(one.response?.status ?? 0) &&
-        (!('cookie' in one.request.headers) || hasOnlyAnalytics(one.request)) &&
+        !hasSession(one.request) &&
         !evidence.isStorable(one),
     );
 

@@ -3,7 +3,7 @@ import { type Edition, REWRITTEN_PREFIX } from '../editions.ts';
 import type { Arrival, Exchange, History, Request } from '../history.ts';
 import { EffectiveRules } from './effective-rules.ts';
 import { type Evidence, isSharedDespiteCookies, type Rule, TRAVEL_MS } from './evidence.ts';
-import { hasOnlyAnalytics, narrowed } from './http.ts';
+import { hasSession, narrowed } from './http.ts';
 import { forbiddenShields, mayMeetPurge, repeatedRequests } from './once.ts';
 
 /** Time for which a request that Presage makes up may follow the rules under which it was planned, virtual ms. */
@@ -162,7 +162,6 @@ function isKnownUnshareable(exchange: Exchange, effectiveRules: EffectiveRules, 
   const isStorable = ({ response }: Arrival) => response && effectiveRules.lifetimeMs(response) !== undefined;
   if (evidence.arrivalsFor(resource).some(isStorable)) return false;
   const edition = editionAt(history, pop, endedAt);
-  const hasSession = ({ request }: Exchange) => 'cookie' in request.headers && !hasOnlyAnalytics(request);
   return evidence.lessonsFor(exchange).some((one) => {
     const earlier = new EffectiveRules(history.settings.editions[edition] ?? [], one.request, one.address);
     return (
@@ -171,7 +170,7 @@ function isKnownUnshareable(exchange: Exchange, effectiveRules: EffectiveRules, 
       earlier.keyedTarget === effectiveRules.keyedTarget &&
       // A range says nothing about its file, and the response to a session nothing about other clients.
       one.received?.status !== 206 &&
-      (!hasSession(one) || hasSession(exchange)) &&
+      (!hasSession(one.request) || hasSession(exchange.request)) &&
       evidence.arrivalsOf(one).every(({ request }) => !changedPart(request, earlier.forwarded))
     );
   });
