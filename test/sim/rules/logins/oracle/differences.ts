@@ -208,7 +208,8 @@ function lockout(
     return undefined;
   if (direct.some(({ member }) => !member) || sources.some(({ whole }) => whole.member)) return undefined;
   // A marker believes an origin that calls a member's page shareable, and gives it the validator of the public one.
-  const validators = sources.map(validatorOf).filter(Boolean);
+  // The member then counts as a guest, also in the demand for later editions.
+  const validators = arrivals.flatMap((one) => (!one.whole.member && validatorOf(one)) || []);
   if (arrivals.some((one) => one.whole.member && isStorable(one) && validators.includes(validatorOf(one))))
     return undefined;
   const keptMs = REFRESHED_LIFETIMES * (Math.max(...sources.map(lifetimeMs)) + page.thinkMs) + SLACK_MS;

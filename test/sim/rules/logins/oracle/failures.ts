@@ -36,7 +36,8 @@ export function failure(one: Case): string | undefined {
     return `failure: a request gets ${received?.status ?? 'no response'}${cause}`;
   // A response with a new session names its own picture, so it has other bytes.
   const differs = one.page.hasPicture && one.caused.some(({ headers }) => 'set-cookie' in headers);
-  const needsFirstSource = (differs || isVersionGone(one)) && (deaths.length > 0 || mayReadAlong(one));
+  const isOnlySource = differs || isVersionGone(one) || getsOnlyOwnResponses(one);
+  const needsFirstSource = isOnlySource && (deaths.length > 0 || mayReadAlong(one));
   if (!received.isWhole) return needsFirstSource ? undefined : `failure: a download is cut${cause}`;
   // The reader of a stalled body tries one other source. If that has other bytes, it waits, and spares the origin.
   if (needsFirstSource && faults.some(({ fault }) => fault === 'stall')) return undefined;
@@ -58,6 +59,12 @@ const isVersionGone = ({ received, recording, page, steps, direct, visit, endedA
     page.logins.includes('address') ||
     (visit.person.has.includes('link') && page.linksExpireAt <= endedAt)) &&
   direct.some(({ stamp }) => stamp !== received?.stamps[0]?.text);
+
+/** An ETag proves nothing across requesters, so an unshareable response for an address cannot continue a shared body. */
+const getsOnlyOwnResponses = ({ page, own }: Case): boolean =>
+  page.logins.includes('address') &&
+  own.length > 0 &&
+  own.every((one) => one.whole.member && !isShareable(one));
 
 /** Whether the origin has called each part of a body shareable, and has given all of them the body's strong ETag. */
 const isDeclaredOne = ({ received, arrivals }: Case): boolean =>
