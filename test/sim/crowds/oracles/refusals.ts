@@ -10,6 +10,8 @@ import { about, type Evidence, type Finding, inSeconds, sum } from './evidence.t
 const PATIENCE_MS = { usual: 29_000, short: 9_000 };
 /** Time for which a failure of the origin may still affect new requests, ms. */
 const AFTERMATH_MS = 2_000;
+/** Time for which a download stays open without its client: 2 s at its PoP, and 2 s more at the parent, ms. */
+const ABANDONED_MS = 4_000;
 
 export function* judgeRefusals(evidence: Evidence): Generator<Finding> {
   for (const exchange of evidence.history.exchanges) {
@@ -110,6 +112,8 @@ function competes(evidence: Evidence, exchange: Exchange): boolean {
   const { address, path, file } = exchange;
   const isPlain =
     evidence.isSliced(file) && evidence.exchangesOf(exchange).every((one) => evidence.isAnonymous(one));
+  const lingerMsOf = ({ ending }: Exchange) =>
+    ending === 'left' && evidence.setup.pops > 1 ? ABANDONED_MS : 0;
   return (
     !isPlain ||
     // After a purge, a PoP goes directly, and does not wait for the end of its parent's response.
@@ -117,7 +121,9 @@ function competes(evidence: Evidence, exchange: Exchange): boolean {
       evidence.during(exchange, ['purge', 'write']).some((event) => event.path === path)) ||
     evidence.history.exchanges.some(
       (other) =>
-        other !== exchange && other.address === address && (other.path !== path || overlap(other, exchange)),
+        other !== exchange &&
+        other.address === address &&
+        (other.path !== path || overlap(other, exchange, lingerMsOf(other))),
     )
   );
 }
