@@ -13,6 +13,7 @@ import { underRules } from '../proxy/origin-request.ts';
 import { codingOf, type Fields, firstOf, withoutFields } from '../semantics/fields.ts';
 import { ADDRESS_FIELD } from '../semantics/request-fields.ts';
 import { hasStrongValidator } from '../semantics/validators.ts';
+import { keyedNames } from '../semantics/variants.ts';
 import { sharedRequest, unchangedRequest } from './requests.ts';
 
 // The sources from which a client's reply continues (`origins/body-reader.ts`). First the request takes the path of a miss
@@ -23,8 +24,16 @@ import { sharedRequest, unchangedRequest } from './requests.ts';
 /** Times that a reply takes the path of a miss again. */
 const MISSES_MAX = 2;
 
-/** Whether a response has bytes that any client may get. */
-export function isShareablePart(context: EdgeContext, resolved: Resolved, response: OriginResponse): boolean {
+/**
+ * Whether a response has bytes that any client may get. One that varies by address counts only if it continues a `first`
+ * one that does too, for the same client.
+ */
+export function isShareablePart(
+  context: EdgeContext,
+  resolved: Resolved,
+  response: OriginResponse,
+  first?: Pick<OriginResponse, 'headers'>,
+): boolean {
   const { refusal, names } = context.policyOfWhole({ ...resolved, key: fileKeyOf(resolved.key) }, response);
   // Accept a 206 without a lifetime: after If-Range, it may lack the date or type that gives its file one.
   const lacksFields =
@@ -32,7 +41,9 @@ export function isShareablePart(context: EdgeContext, resolved: Resolved, respon
     response.status === 206 &&
     (context.options.heuristic ?? resolved.effectiveRules.forResponse) !== undefined &&
     firstOf(response.headers, 'content-type') === undefined;
-  return (!refusal || lacksFields) && !names.includes(ADDRESS_FIELD);
+  const fitsAddress =
+    !names.includes(ADDRESS_FIELD) || (first !== undefined && keyedNames(first).includes(ADDRESS_FIELD));
+  return (!refusal || lacksFields) && fitsAddress;
 }
 
 /**
@@ -82,7 +93,7 @@ export function originAsSource(
       });
       return {
         ...response,
-        readers: () => (isShared && isShareablePart(context, resolved, response) ? 'all' : 'client'),
+        readers: () => (isShared && isShareablePart(context, resolved, response, first) ? 'all' : 'client'),
         read: forwardOnly(counted(response.body), response.length),
         close: () => response.body.destroy(),
       };

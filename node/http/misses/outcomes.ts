@@ -16,6 +16,7 @@ import { extentOf } from '../fills/fill-request.ts';
 import type { Fills, Joined } from '../fills/fills.ts';
 import { Lock } from '../fills/lock.ts';
 import { mayReadAlong } from '../fills/reading-along.ts';
+import { renewsSession } from '../fills/sessions.ts';
 import { WINDOW_BYTES } from '../fills/streaming-body.ts';
 import { formatOf } from '../formats/formats.ts';
 import { during } from '../messages/stopwatch.ts';
@@ -348,10 +349,14 @@ export class Outcomes {
       const kept = this.#context.partials.keep(exchange, outcome).catch(() => undefined);
       return kept.then(() => this.#withoutSlices(miss));
     }
-    if (exchange.request.range !== undefined && wasteful(response)) {
-      // The client wants only a range, and the large body cannot be stored. Retry with the range.
+    if (
+      exchange.request.range !== undefined &&
+      wasteful(response) &&
+      !renewsSession(wanted, response.headers)
+    ) {
+      // The client wants only a range, and the large body cannot be stored. Retry with the range, and do not revalidate.
       response.body.destroy();
-      return { reason: 'unrelated' };
+      return { reason: 'outdated' };
     }
     if (!isUnmodified(exchange.request, wanted, response))
       return passedReply(this.#context, exchange, response, source);

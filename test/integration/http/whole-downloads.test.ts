@@ -101,6 +101,18 @@ describe.runIf(hasLoopbackNetwork())('The response to a client’s own request',
     expect(origin.requests).toHaveLength(1);
   });
 
+  it('takes two requests if a small stored file has become a large private one', async () => {
+    await begin();
+    origin.fields = { 'cache-control': 'max-age=1, must-revalidate' };
+    origin.put('/film', FILM.subarray(0, 100));
+    await expectBody(open(), FILM.subarray(0, 100));
+    await elapse(1_100, 'expiry');
+    origin.fields = { 'cache-control': 'private' };
+    origin.put('/film', FILM);
+    await expectBody(open(`${9 * MIB}-`), FILM.subarray(9 * MIB));
+    expect(origin.requests.slice(1).map(({ range }) => range)).toEqual([undefined, `bytes=${9 * MIB}-`]);
+  });
+
   it('is stored in slices without another request', async () => {
     await begin();
     await expectBody(open('0-'));
