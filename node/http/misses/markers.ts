@@ -179,7 +179,7 @@ export class MarkerKeeper {
   }
 }
 
-/** A marker holds only for the rules under which it was made. */
+/** A marker holds only for rules that shape the request alike. Under a new lifetime, its next comparison decides. */
 const markerName = ({ key16, effectiveRules }: Resolved): string =>
   `${key16} ${effectiveRules.configHash} ${effectiveRules.settings.stripCookies === true}`;
 

@@ -50,8 +50,16 @@ function mayBeStripped(
   evidence: Evidence,
 ): boolean {
   if (effectiveRules.isBypassed || effectiveRules.key.cookies) return false;
-  const isReason = ({ answeredAt, response }: Arrival) =>
-    answeredAt <= sentAt && response && effectiveRules.lifetimeMs(response) !== undefined;
+  const { history } = evidence;
+  const isReason = (one: Arrival) => {
+    const { pop, answeredAt, response } = one;
+    if (answeredAt > sentAt || !response) return false;
+    // A marker outlives a change of lifetimes, so the rules of its own time count too.
+    const cause = evidence.causeOf(one);
+    const edition = history.settings.editions[editionAt(history, pop, answeredAt)] ?? [];
+    const earlier = cause && new EffectiveRules(edition, cause.request, cause.address);
+    return (effectiveRules.lifetimeMs(response) ?? earlier?.lifetimeMs(response)) !== undefined;
+  };
   return effectiveRules.stripsCookies || evidence.arrivalsFor(resource).some(isReason);
 }
 

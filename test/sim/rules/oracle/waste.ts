@@ -38,6 +38,11 @@ function isUselessSlice(arrival: Arrival, evidence: Evidence): boolean {
   const { start, end } = rangeOf(request) ?? { start: 0, end: Number.POSITIVE_INFINITY };
   // Every reader needs the head of the file.
   if (end <= HEAD_BYTES) return false;
+  // A PoP that the origin has just failed asks for a slice, because only that could come through a parent.
+  const last = evidence.history.arrivals.findLast(
+    (one) => one.pop === arrival.pop && one.request.host === request.host && one.answeredAt <= sentAt,
+  );
+  if (last && !last.response) return false;
   const reads = evidence.exchangesFor(resource).filter((one) => {
     const read = rangeOf(one.request);
     return one.startedAt <= sentAt && read && read.start < end && start < read.end;
