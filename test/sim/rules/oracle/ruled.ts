@@ -28,11 +28,12 @@ function underAnyEdition(
 
 const forEachExchange = (
   complain: (exchange: Exchange, effectiveRules: EffectiveRules, evidence: Evidence) => string | undefined,
+  until: 'startedAt' | 'endedAt' = 'startedAt',
 ): Rule =>
   function* (evidence) {
     for (const exchange of evidence.history.exchanges) {
       const { pop, startedAt, request, address } = exchange;
-      const what = underAnyEdition(evidence, { pop, from: startedAt, to: startedAt }, (edition) =>
+      const what = underAnyEdition(evidence, { pop, from: startedAt, to: exchange[until] }, (edition) =>
         complain(exchange, new EffectiveRules(edition, request, address), evidence),
       );
       if (what) yield { what, exchange };
@@ -95,7 +96,7 @@ export const ownUnderRules = forEachExchange((exchange, effectiveRules, evidence
   return effectiveRules.isBypassed
     ? 'a request that must bypass the cache got the response to another one'
     : whyNotShared(exchange, source, effectiveRules);
-});
+}, 'endedAt');
 
 function whyNotShared(
   { received, startedAt }: Exchange,

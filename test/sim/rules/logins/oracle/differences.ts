@@ -209,7 +209,10 @@ function lockout(
   if (direct.some(({ member }) => !member) || sources.some(({ whole }) => whole.member)) return undefined;
   // A marker believes an origin that calls a member's page shareable, and gives it the validator of the public one.
   // The member then counts as a guest, also in the demand for later editions.
-  const validators = arrivals.flatMap((one) => (!one.whole.member && validatorOf(one)) || []);
+  const validators = arrivals
+    .filter((one) => !one.whole.member)
+    .map(validatorOf)
+    .filter(Boolean);
   if (arrivals.some((one) => one.whole.member && isStorable(one) && validators.includes(validatorOf(one))))
     return undefined;
   const keptMs = REFRESHED_LIFETIMES * (Math.max(...sources.map(lifetimeMs)) + page.thinkMs) + SLACK_MS;

@@ -40,7 +40,9 @@ export function failure(one: Case): string | undefined {
   const needsFirstSource = isOnlySource && (deaths.length > 0 || mayReadAlong(one));
   if (!received.isWhole) return needsFirstSource ? undefined : `failure: a download is cut${cause}`;
   // The reader of a stalled body tries one other source. If that has other bytes, it waits, and spares the origin.
-  if (needsFirstSource && faults.some(({ fault }) => fault === 'stall')) return undefined;
+  // So it does if it reads its client's own variant, and the other source is the shared one.
+  const isOwnVariant = /; collapsed.*; unkeyed=/.test(received.headers['cache-status'] ?? '');
+  if ((needsFirstSource || isOwnVariant) && faults.some(({ fault }) => fault === 'stall')) return undefined;
   const ownMs = own.reduce((sum, { thinkMs }) => sum + thinkMs, 0);
   return endedAt - startedAt - ownMs > PATIENCE_MS
     ? `failure: a request waits for a timeout${cause}`
