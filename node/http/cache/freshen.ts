@@ -2,7 +2,8 @@ import { Readable } from 'node:stream';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { areStorable } from '../../../protocol/core/wire/http-metadata.ts';
 import type { Resolved } from '../admission/request.ts';
-import type { Fields } from '../semantics/fields.ts';
+import { cacheControlOf } from '../semantics/cache-control.ts';
+import { type Fields, linesOf } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { confirms, freshenedFields } from '../semantics/validators.ts';
 import type { EdgeContext } from './context.ts';
@@ -22,8 +23,9 @@ export type Freshened =
 
 /**
  * Updates a stored response from a 304 or a response to HEAD (RFC 9111 §4.3.4). Returns `undefined` if it must be fetched
- * again instead: the update is for another representation, or adds surrogate keys, which the purge fence of the stored
- * response does not cover. The update must answer a shared request, or that of the person whose variant this is.
+ * again instead: the update is for another representation, leaves its lifetime in doubt, or adds surrogate keys, which the
+ * purge fence of the stored response does not cover. The update must answer a shared request, or that of the person whose
+ * variant this is.
  */
 export async function freshen(
   context: EdgeContext,
@@ -39,6 +41,7 @@ export async function freshen(
   const headers = freshenedFields(kept, update);
   const policy = context.cachePolicyOf(resolved, { status: stored.status, headers }, response.receivedAt);
   if (policy.refusal) return { kind: 'personal', headers };
+  if (isOverridden(update, stored.headers)) return undefined;
   const shared = headers.filter(([name]) => !policy.omit.includes(name));
   const known = new Set(surrogateKeysOf(stored.headers));
   if (surrogateKeysOf(update).some((key) => !known.has(key)) || !areStorable(shared)) return undefined;
@@ -63,6 +66,16 @@ export function withStoredBody(
   const headers: Fields = [...updated, ['content-length', String(size)]];
   const whole = { status, sentStatus: fetched.response.status, headers, body, length: size, framed: true };
   return { ...fetched, response: { ...fetched.response, ...whole } };
+}
+
+/**
+ * Whether a stored CDN-Cache-Control would override a new Cache-Control. Some servers leave it out of each 304, so only a
+ * whole response shows whether it still holds, or whether this update is for one client.
+ */
+function isOverridden(update: Fields, stored: Fields): boolean {
+  const stated = linesOf(update, 'cache-control').join();
+  const isNew = stated !== '' && stated !== linesOf(stored, 'cache-control').join();
+  return isNew && cacheControlOf(stored).targeted && !cacheControlOf(update).targeted;
 }
 
 function differOnlyInTime(a: Fields, b: Fields): boolean {

@@ -163,7 +163,7 @@ export class PassSender {
       response.body.destroy();
       const freshened = await freshen(this.#context, resolved, own, fetched);
       if (freshened?.kind === 'stored' || (!freshened && !isRenewing))
-        return this.#confirmed(pass, own, freshened);
+        return this.#confirmed(pass, own, freshened, isRenewing);
       isReplaced = freshened?.kind === 'replaced';
       const cookies = response.headers.filter(([name]) => name === 'set-cookie');
       fetched = withStoredBody(
@@ -217,6 +217,7 @@ export class PassSender {
     { miss, sent, leave }: Pass,
     own: StoredResponse,
     freshened: Freshened | undefined,
+    isRenewing: boolean,
   ): Promise<Attempted> {
     const { index, demand } = this.#context.deps;
     if (freshened?.kind !== 'stored') {
@@ -230,7 +231,7 @@ export class PassSender {
       source,
       demand.now(),
     );
-    return { ...reply, personal: sent.stripped ? undefined : freshened.personal };
+    return { ...reply, personal: sent.stripped && !isRenewing ? undefined : freshened.personal };
   }
 
   /** Stores the origin's response if it may cross, and otherwise passes it on. */
