@@ -168,11 +168,20 @@ function isWithdrawn({ others, arrivals, startedAt, page }: Case, sources: reado
         other.received?.isWhole &&
         other.received.headers[ARRIVAL_ID] === String(arrival.id),
     );
+  const expiry = Math.max(...sources.map((source) => answeredAt(source) + lifetimeMs(source))) + SLACK_MS / 2;
+  // A storable refusal may take the place of a response that is still fresh, which withdraws nothing.
+  const replacements = arrivals.filter(
+    (one) =>
+      one.whole.status !== 200 &&
+      isStorable(one) &&
+      one.at <= expiry &&
+      sources.some(({ at }) => at < one.at),
+  );
   const holders = sources
     .flatMap(readersOf)
     .filter(isPlain)
-    .map(({ visit }) => visit.person.pop);
-  const expiry = Math.max(...sources.map((source) => answeredAt(source) + lifetimeMs(source))) + SLACK_MS / 2;
+    .map(({ visit }) => visit.person.pop)
+    .filter((pop) => replacements.every(({ sender }) => sender !== pop));
   return (
     !page.rule.authorize &&
     arrivals
