@@ -155,7 +155,9 @@ export function continuedReply(
     };
     const isStrong =
       status === 200 && body.size !== undefined && hasStrongValidator(fields, offer.receivedAt);
-    const isCompared = source.stored ? end - start === size : source.isCollapsed && !isStrong;
+    // Under forward auth, the next source gets the client's credentials, and so may send a response for it alone.
+    const needsProof = !isStrong || lane === 'authorized';
+    const isCompared = source.stored ? end - start === size : source.isCollapsed && needsProof;
     const checksum = isCompared ? new BodyChecksum() : undefined;
     for await (const piece of new BodyReader(offer, { start, end }, sources, checksum).read()) {
       hasBegun = true;

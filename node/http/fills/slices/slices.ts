@@ -190,9 +190,10 @@ export class Slices {
           return { ...first, read: (from, to) => download.rest({ start: from, end: to }, permit) };
         },
       };
-      // The origin may refuse a slice to guests. Only a comparison can then continue a member's range with that member's own.
+      // The origin may refuse a slice to guests, or add a member's cookie. Only a comparison can then continue the range.
       const mayLackSlices = isPartial || !isFromStore;
-      const isCompared = end - start === file.size || (mayLackSlices && request.lane === 'personal');
+      const isMember = request.lane === 'personal' || request.lane === 'authorized';
+      const isCompared = end - start === file.size || (mayLackSlices && isMember);
       return new BodyReader(
         first,
         { start, end },

@@ -7,7 +7,9 @@ import { simulate } from './simulation.ts';
  * Between them, these have shown leaks, lost sessions, spent quotas and pictures, refused writes, stale pages, and members
  * who were turned away.
  */
-const SEEDS = [5, 8, 10, 14, 24, 37, 220_183, 240_230, 260_166, 280_470, 283_164, 283_279, 283_558, 283_596];
+const SEEDS = [
+  5, 8, 10, 14, 24, 37, 220_183, 240_230, 260_166, 280_470, 283_164, 283_279, 283_558, 283_596, 283_759,
+];
 
 it.each(SEEDS)('the site of seed %i neither leaks nor breaks', async (seed) => {
   const violations = judge(await simulate(drawPlot(seed))).map(({ what }) => what);
