@@ -378,3 +378,21 @@ it("does not continue a person's own variant with the bytes for guests", async (
   const texts = await Promise.all(responses.map((response) => response.text().catch(() => 'cut')));
   expect(texts.sort()).toEqual(['MMMMMMMM', 'cut']);
 });
+
+it('continues a shared download under authorize with a response that sets a cookie', async () => {
+  const arrived = Promise.withResolvers<ServerResponse>();
+  let downloads = 0;
+  const { under } = await begin(({ method }, response) => {
+    const isLater = method === 'GET' && downloads++ > 0;
+    const own = isLater && { 'set-cookie': 'csrf=1' };
+    response.writeHead(200, { 'cache-control': 'max-age=60', etag: '"a"', 'content-length': 8, ...own });
+    if (method === 'HEAD' || isLater) return void response.end('abcdefgh');
+    response.write('abcd');
+    arrived.resolve(response);
+  }, '[[rules]]\nauthorize = "origin"');
+  const leader = await fetch(under.url, { headers: TOKEN });
+  const follower = await fetch(under.url, { headers: { authorization: 'Bearer bob' } });
+  (await arrived.promise).destroy();
+  await expect(leader.text()).rejects.toThrow();
+  expect(await follower.text()).toBe('abcdefgh');
+});
