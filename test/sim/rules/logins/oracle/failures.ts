@@ -114,16 +114,13 @@ export function stampede(one: Case): string | undefined {
       (isShareable(arrival) && !arrival.whole.headers.vary && lifetimeMs(arrival) >= SLACK_MS),
   );
   if (!isReusable || arrivals.some(({ fault }) => fault)) return undefined;
-  const plain = [one, ...others].filter(
+  const guests = [one, ...others].filter(
     ({ request, visit }) =>
-      isAnonymous(request) &&
-      visit.person.pop === one.visit.person.pop &&
-      visit.method === 'GET' &&
-      !visit.leavesMs &&
-      Object.keys(visit.headers).length === 0,
+      isAnonymous(request) && visit.person.pop === one.visit.person.pop && visit.method === 'GET',
   );
+  const plain = guests.filter(({ visit }) => !visit.leavesMs && Object.keys(visit.headers).length === 0);
   // The lock ends, also if a parent has kept the first request waiting.
-  if (plain.some(({ startedAt, endedAt }) => startedAt + LOCK_MS <= last.at && last.at < endedAt))
+  if (guests.some(({ startedAt, endedAt }) => startedAt + LOCK_MS <= last.at && last.at < endedAt))
     return undefined;
   const together = ofGuests.filter(
     ({ at, whole, request }) =>
