@@ -10,7 +10,7 @@ import { fillFor } from '../fills/fill-request.ts';
 import { clientRequest, detached, repeatedRequest, withoutCookies } from '../fills/requests.ts';
 import { carriesSession } from '../fills/sessions.ts';
 import { stripsCookies } from '../fills/stripped-responses.ts';
-import type { Crossings } from './crossings.ts';
+import { type Crossings, isExpected } from './crossings.ts';
 import { missOf } from './miss.ts';
 import type { PassParts } from './pass-sender.ts';
 import type { Passes } from './passes.ts';
@@ -49,7 +49,8 @@ export class Renewals {
       this.#parts.fills.records.get(resolved.key16).notReusable?.has(collapseGroupOf(request));
     if (isFutile || request.directives.has('no-store')) return undefined;
     const sent = await this.#parts.crossings.requestOf(exchange, stored);
-    return carriesSession(sent, stored.names) ? undefined : sent;
+    // Renew only the response that the marker expects, or a member would keep the page for guests alive, and get it.
+    return carriesSession(sent, stored.names) || !isExpected(sent.stripped, stored) ? undefined : sent;
   }
 
   #revalidate(exchange: Exchange, stale: Selected, sent: SharedRequest | PersonalRequest): Promise<void> {
