@@ -139,7 +139,10 @@ export class Evidence {
   intended(exchange: Exchange): Request {
     const { request } = exchange;
     if (request.host !== NORMALIZED_HOST || !isPlain(request)) return request;
-    if (this.arrivalsOf(exchange).some((one) => one.request.target === request.target)) return request;
+    // A peer's replica may overtake the request that has gone as it came.
+    const isFromPeer = /detail=peer/.test(exchange.received?.headers.get('cache-status') ?? '');
+    if (!isFromPeer && this.arrivalsOf(exchange).some((one) => one.request.target === request.target))
+      return request;
     return { ...request, target: normalized(request.target, this.history.settings) };
   }
 
