@@ -4,7 +4,6 @@ import { hasOnlyAnalytics, isSafe } from '../../oracle/http.ts';
 import { isResumable, isUnchanged, representationOf } from '../application.ts';
 import { NOBODY } from '../marks.ts';
 import type { Arrival, Exchange, Representation, Request } from '../record.ts';
-import { writesOf } from '../state.ts';
 import { type Case, SLACK_MS, wouldFailDirectly } from './case.ts';
 import { isError } from './failures.ts';
 import {
@@ -179,7 +178,9 @@ function isWithdrawn({ others, arrivals, startedAt, page }: Case, sources: reado
   );
   const holders = sources
     .flatMap(readersOf)
-    .filter(isPlain)
+    .filter(
+      (reader) => isPlain(reader) && /; (?:stored|ttl=)/.test(reader.received?.headers['cache-status'] ?? ''),
+    )
     .map(({ visit }) => visit.person.pop)
     .filter((pop) => replacements.every(({ sender }) => sender !== pop));
   return (
@@ -226,7 +227,8 @@ function lockout(
     return undefined;
   const keptMs = REFRESHED_LIFETIMES * (Math.max(...sources.map(lifetimeMs)) + page.thinkMs) + SLACK_MS;
   // Presage fetches a purged page again as a guest.
-  const purges = [...recording.purges.filter((one) => one.page === page), ...writesOf(recording, page)];
+  const writes = arrivals.filter(({ request }) => !isSafe(request));
+  const purges = [...recording.purges.filter((one) => one.page === page), ...writes];
   const followsPurge = ({ at, request }: Arrival) =>
     !request.headers[EXCHANGE_ID] && purges.some((purge) => purge.at < at && startedAt < purge.at + keptMs);
   if (sources.some(followsPurge)) return undefined;
