@@ -41,7 +41,9 @@ export async function freshen(
   const headers = freshenedFields(kept, update);
   const policy = context.cachePolicyOf(resolved, { status: stored.status, headers }, response.receivedAt);
   if (policy.refusal) return { kind: 'personal', headers };
-  if (isOverridden(update, stored.headers)) return undefined;
+  // A new name in Vary makes the update one for its own variant. Its fields must not enter the response for the others.
+  const isOfOtherVariant = policy.names.some((name) => !stored.names.includes(name));
+  if (isOfOtherVariant || isOverridden(update, stored.headers)) return undefined;
   const shared = headers.filter(([name]) => !policy.omit.includes(name));
   const known = new Set(surrogateKeysOf(stored.headers));
   if (surrogateKeysOf(update).some((key) => !known.has(key)) || !areStorable(shared)) return undefined;
