@@ -28,6 +28,13 @@ describe.runIf(installed('dpkg-deb'))('The unpacked package', () => {
   /** The launcher finds only `readlink`, and so no Node of this machine. */
   const options = { cwd: directory, env: { PATH: at('bin') } };
 
+  function start(program: string, dataDir: string, flags: string[]) {
+    const args = ['start', '--data-dir', dataDir, '--http', '127.0.0.1:0', '--dns', '127.0.0.1:0', ...flags];
+    const child = spawn(program, args, { ...options, stdio: ['ignore', 'pipe', 'pipe'] });
+    onTestFinished(() => void child.kill('SIGKILL'));
+    return awaitReady(child, dataDir);
+  }
+
   beforeAll(async () => {
     await execute('npm', ['run', 'package', '--', '--out', directory], { cwd: ROOT });
     const built = (ending: string) => at(readdirSync(directory).find((name) => name.endsWith(ending))!);
@@ -45,13 +52,8 @@ describe.runIf(installed('dpkg-deb'))('The unpacked package', () => {
     expect((await execute(program, ['--version'], options)).stdout).toContain(VERSION);
     const origin = await startOrigin();
     onTestFinished(() => origin.close());
-    const flags = [
-      ...['--data-dir', dataDir, '--origin', origin.url, '--preset', 'static', '--http-threads', '2'],
-      ...['--http', '127.0.0.1:0', '--dns', '127.0.0.1:0', '--rpc', rpc],
-    ];
-    const child = spawn(program, ['start', ...flags], { ...options, stdio: ['ignore', 'pipe', 'pipe'] });
-    onTestFinished(() => void child.kill('SIGKILL'));
-    const pop = await awaitReady(child, dataDir);
+    const flags = ['--origin', origin.url, '--preset', 'static', '--http-threads', '2', '--rpc', rpc];
+    const pop = await start(program, dataDir, flags);
 
     const url = `${pop.ready.http}/logo.png`;
     await expect.poll(async () => (await http({ url })).headers['cache-status']).toContain('; hit');
@@ -61,6 +63,19 @@ describe.runIf(installed('dpkg-deb'))('The unpacked package', () => {
     for (const page of ['/', '/dashboard/main.js', '/dashboard/page.css'])
       expect((await http({ url: `http://${rpc}${page}` })).status).toBe(200);
     expect(await pop.stop()).toBe(0);
+  });
+
+  // The sources would add 30 to 70 MB for stripping their types, depending on what the compile cache holds.
+  it.each([
+    [1, 200],
+    [2, 200 + 2 * 60],
+  ])('starts with http.threads = %i in less than %i MB of memory', async (threads, megabytes) => {
+    const origin = await startOrigin();
+    onTestFinished(() => origin.close());
+    const flags = ['--origin', origin.url, '--http-threads', String(threads)];
+    const pop = await start(at('presage/bin/presage'), at(`threads-${threads}`), flags);
+    const [, kib] = /VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${pop.process.pid}/status`, 'utf8'))!;
+    expect(1024 * Number(kib)).toBeLessThan(megabytes * 1e6);
   });
 
   it('has a notice for every file of someone else', async () => {

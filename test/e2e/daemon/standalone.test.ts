@@ -1,11 +1,10 @@
 import { execFileSync } from 'node:child_process';
-import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect } from 'node:tls';
 import * as v from 'valibot';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { isMethodName, METHODS, type MethodName } from '../../../node/admin/rpc/methods/methods.ts';
-import { onLinux } from '../../support/system.ts';
 import { type Daemon, type HttpResponse, http, scratch, startDaemon, until } from '../daemon.ts';
 import { bodyOf, startOrigin, type TestOrigin } from '../origin.ts';
 import { resolve } from '../resolver.ts';
@@ -43,24 +42,6 @@ async function requestsPerHour(from: Daemon, resource: string): Promise<number> 
 }
 
 describe('A standalone daemon', () => {
-  // It takes 138 MB on an idle machine, and up to 25 MB more where the garbage collector gets little processor time.
-  it.runIf(onLinux('/proc'))(
-    'starts with less than 200 MB of memory, and 60 MB for each HTTP thread',
-    async () => {
-      const residentBytes = ({ process: { pid } }: Daemon) =>
-        1024 * Number(/VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
-      expect(residentBytes(daemon)).toBeLessThan(200e6 + 2 * 60e6);
-      const small = await startDaemon(scratch(onTestFinished), [
-        '--origin',
-        origin.url,
-        '--http-threads',
-        '1',
-      ]);
-      onTestFinished(async () => void (await small.stop('SIGKILL')));
-      expect(residentBytes(small)).toBeLessThan(200e6);
-    },
-  );
-
   it('serves health, metrics and discovery on a socket that only its owner can open', async () => {
     const socketPath = join(daemon.dataDir, 'rpc.sock');
     expect(statSync(socketPath).mode & 0o777).toBe(0o600);
