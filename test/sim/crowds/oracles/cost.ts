@@ -232,7 +232,10 @@ function fromPeersAtMost(evidence: Evidence, target: Target, pop: number): numbe
   const needed = sum(exchanges, (exchange) => neededFor(evidence, exchange, PARENT_WINDOW_BYTES));
   // A PoP that cannot reach the origin may pull an expired copy, and then gets all of the file again from its parent.
   const mayPull = evidence.setup.ownRequests !== 'off' || pop === evidence.setup.cutOff;
-  const replicated = mayPull ? bytesOfPull(evidence, size) : 0;
+  // The test of an unknown header stores a file in one piece, which is then replicated beside its slices.
+  const forms =
+    evidence.isSliced(target.file) && evidence.exchangesOf(target).some(({ visit }) => visit.extra) ? 2 : 1;
+  const replicated = mayPull ? forms * bytesOfPull(evidence, size) : 0;
   const lost = sum(exchanges, (exchange) => mayBeLost(evidence, exchange));
   // Nobody reads along with a body that cannot be continued, so the cache lock lets a further request through.
   const outlastsLock =
