@@ -1,5 +1,5 @@
 import { coded, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
-import { isDistress } from '../../../protocol/core/origin-statuses.ts';
+import { isDistress, isFailure } from '../../../protocol/core/origin-statuses.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { commonVariant, isParticular } from '../../../protocol/core/replica.ts';
@@ -212,13 +212,8 @@ export class Outcomes {
     if (request.method === 'HEAD') fill.waiters.retain();
     // Request a range that is far ahead separately, unless the origin has ignored one and would do so again.
     if (isFarAhead(request, streaming) && !(leader && wanted.ownRange) && !streaming.ignoresRanges) {
-      const fetched = await sendRead(this.#context, exchange);
-      if (!repeats(fetched.response, streaming)) {
-        const ahead = passRange(this.#context, exchange, fetched, { why, detail: 'range-ahead' });
-        return withEnded(ahead, (sent) => retainAfterRange(miss, joined, sent));
-      }
-      discard(fetched.response);
-      streaming.ignoresRanges = true;
+      const ahead = await this.#rangeAhead(miss, streaming);
+      if (ahead) return withEnded(ahead, (sent) => retainAfterRange(miss, joined, sent));
     }
     const { bodyLock } = miss;
     if (leader && bodyLock) void streaming.stored.then((replica) => replica && bodyLock.release(fill));
@@ -276,6 +271,21 @@ export class Outcomes {
         return { headers, hash, read: () => bytesOf(body.read()) };
       },
     };
+  }
+
+  /** Passes a range on. Returns `undefined` if the origin fails or ignores it, so that the client waits for the arriving body. */
+  async #rangeAhead({ exchange, why }: Miss, streaming: Streaming): Promise<Reply | undefined> {
+    const fetched = await sendRead(this.#context, exchange).catch(() => undefined);
+    exchange.permit.signal.throwIfAborted();
+    if (!fetched) return undefined;
+    const { response } = fetched;
+    const isIgnored = repeats(response, streaming);
+    const isForOne = firstOf(response.headers, 'set-cookie') !== undefined;
+    if (isForOne || !(isIgnored || isFailure(response.status)))
+      return passRange(this.#context, exchange, fetched, { why, detail: 'range-ahead' });
+    discard(response);
+    streaming.ignoresRanges ||= isIgnored;
+    return undefined;
   }
 
   /** Returns `undefined` if a collapsed request may use the response that is arriving for another one. */
@@ -431,10 +441,7 @@ function isFarAhead(request: EdgeRequest, streaming: Streaming): boolean {
 /** Whether the response to a range is only the arriving body once more, from its start. */
 function repeats({ status, headers, length }: OriginResponse, streaming: Streaming): boolean {
   const isSame = (name: string) => firstOf(headers, name) === firstOf(streaming.headers, name);
-  const isForOne = firstOf(headers, 'set-cookie') !== undefined;
-  return (
-    status === 200 && length === streaming.length && ['etag', 'last-modified'].every(isSame) && !isForOne
-  );
+  return status === 200 && length === streaming.length && ['etag', 'last-modified'].every(isSame);
 }
 
 /** Whether a complete response may be too large to send in place of a requested range. */

@@ -24,8 +24,13 @@ const SERVERS_MAX = 6;
 const FAILURES_MAX = 3;
 /** Pause before the next request to a failing origin if it names none, real ms. It doubles each time. */
 const PAUSE_MS = 100;
-/** Errors that pass with time. */
-const LIMITS = new Set(['HTTP_LIMITED', 'ORIGIN_BUSY']);
+
+/** Whether a failure passes with time. An origin may send 503 only because it still counts the response that has failed. */
+const isLimit = ({ code, data }: PresageError): boolean =>
+  code === 'HTTP_LIMITED' ||
+  code === 'ORIGIN_BUSY' ||
+  data.retryAfterMs !== undefined ||
+  data.refusal === 503;
 
 /** The error of a source that has stopped sending, but can still be read. */
 export const STALLED = new PresageError('CONTENT_MISSING', 'the source has stalled');
@@ -141,7 +146,7 @@ export class BodyReader<Bytes extends Piece> {
           tried.servers + 1,
           version && offer?.readers() === this.#model.readers() ? 0 : SERVERS_MAX,
         );
-      else if (!LIMITS.has(failure.code) && failure.data.retryAfterMs === undefined) tried.failures += 1;
+      else if (!isLimit(failure)) tried.failures += 1;
       if (
         cause === STALLED ||
         failure.code === 'CANCELLED' ||
