@@ -91,14 +91,13 @@ function memberBy(login: Login, { target, headers }: Request): number | undefine
 export class Application {
   readonly #recording: Recording;
   readonly #spentFaults = new Set<Step>();
-  readonly #spentPictures = new Set<string>();
 
   constructor(recording: Recording) {
     this.#recording = recording;
   }
 
   reply(request: Request, sender: number | undefined, at: number): Reply {
-    if (request.target.startsWith(PICTURES)) return this.#picture(request.target);
+    if (request.target.startsWith(PICTURES)) return this.#picture(request.target, sender);
     const recording = this.#recording;
     const { plot, arrivals } = recording;
     const page = plot.pages.find(({ path }) => `${pathOf(request.target)}/`.startsWith(`${path}/`));
@@ -128,10 +127,11 @@ export class Application {
     return { ...reply, headers };
   }
 
-  #picture(target: string): Reply {
-    const status = this.#spentPictures.has(target) ? 410 : 200;
-    this.#spentPictures.add(target);
-    return emptyReply(status, PRIVATE);
+  #picture(target: string, sender: number | undefined): Reply {
+    const { spentPictures } = this.#recording;
+    if (spentPictures.has(target)) return emptyReply(410, PRIVATE);
+    spentPictures.set(target, sender);
+    return emptyReply(200, PRIVATE);
   }
 
   #faultOf(page: Page, request: Request, now: number): Arrival['fault'] {

@@ -80,6 +80,8 @@ export interface Recording {
   /** The purges that all PoPs have acknowledged. */
   readonly purges: (Purge & { readonly page: Page; readonly at: number; readonly endedAt: number })[];
   readonly traces: Trace[];
+  /** The PoP that has got each one-time picture, by URL. */
+  readonly spentPictures: Map<string, number | undefined>;
 }
 
 /** Records the marks in some data of a PoP. */
@@ -98,4 +100,5 @@ export const newRecording = (plot: Plot): Recording => ({
   arrivals: [],
   purges: [],
   traces: [],
+  spentPictures: new Map(),
 });

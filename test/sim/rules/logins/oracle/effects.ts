@@ -4,7 +4,7 @@ import { representationOf } from '../application.ts';
 import type { Page } from '../plot.ts';
 import type { Arrival, Request } from '../record.ts';
 import { accountOf, changesSession } from '../state.ts';
-import { type Case, isAbandoned, SLACK_MS } from './case.ts';
+import { type Case, deathsOf, isAbandoned, SLACK_MS } from './case.ts';
 import { isStorable } from './sharing.ts';
 
 /** The range with which a PoP asks whether a signed request is allowed. */
@@ -70,8 +70,12 @@ function refusedWrite({ received, copy, recording, page, request, endedAt }: Cas
     : undefined;
 }
 
-const spentPicture = ({ pictureStatus }: Case): string | undefined =>
-  pictureStatus === 410 ? 'effect: a one-time picture is used up' : undefined;
+/** The manual states that such a response is lost with a parent that dies. */
+function spentPicture(one: Case): string | undefined {
+  const sender = one.recording.spentPictures.get(one.received?.picture ?? '');
+  const isLost = deathsOf(one).some((pop) => pop === sender);
+  return one.pictureStatus === 410 && !isLost ? 'effect: a one-time picture is used up' : undefined;
+}
 
 /** A balancer that hashes addresses would begin a session at another server than the one that the client's PoP reaches. */
 const detour = (one: Case): string | undefined =>
