@@ -227,7 +227,7 @@ function lockout(
     return undefined;
   const keptMs = REFRESHED_LIFETIMES * (Math.max(...sources.map(lifetimeMs)) + page.thinkMs) + SLACK_MS;
   // Presage fetches a purged page again as a guest.
-  const writes = arrivals.filter(({ request }) => !isSafe(request));
+  const writes = arrivals.filter(({ request, status }) => !isSafe(request) && status < 400);
   const purges = [...recording.purges.filter((one) => one.page === page), ...writes];
   const followsPurge = ({ at, request }: Arrival) =>
     !request.headers[EXCHANGE_ID] && purges.some((purge) => purge.at < at && startedAt < purge.at + keptMs);
