@@ -159,7 +159,7 @@ function ofRepetition(evidence: Evidence, target: Target): Finding | undefined {
     // A slice that waits for a connection keeps its turn, even after the lock has let another request through.
     if (hasUsedAllConnections(evidence, pop)) continue;
     const [repeated, allowed] = evidence.isSliced(target.file)
-      ? [repeatedBytes(fetches), repeatableBytes(fetches, evidence.exchangesOf(target))]
+      ? [repeatedBytes(fetches), repeatableBytes(evidence, target, fetches)]
       : [bytesAfterWhole(fetches, evidence.exchangesOf(target)), 0];
     const most = allowed + auditedBytes(evidence, target);
     const detail = `${inMib(repeated)} again to PoP ${pop}, above ${inMib(most)}`;
@@ -184,10 +184,11 @@ function repeatedBytes(fetches: readonly Fetch[]): number {
 }
 
 /** A response that is closed loses what is in flight, and the range of a client is passed on before its slices are fetched. */
-function repeatableBytes(fetches: readonly Fetch[], exchanges: readonly Exchange[]): number {
+function repeatableBytes(evidence: Evidence, target: Target, fetches: readonly Fetch[]): number {
   const refused = fetches.filter(({ fault }) => fault === 'crowded');
-  // After two failures, each reader makes its last attempt for a slice alone.
-  const alone = fetches.filter(({ fault }) => fault).length > 1 ? exchanges.length * MIB : 0;
+  // After two failures, here or at a parent, each reader makes its last attempt for a slice alone.
+  const failures = forClients(evidence, target).filter(({ fault }) => fault).length;
+  const alone = failures > 1 ? evidence.exchangesOf(target).length * MIB : 0;
   return (
     alone +
     sum(fetches, (fetch) => {
