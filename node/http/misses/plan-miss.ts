@@ -8,6 +8,7 @@ export interface MissedRequest {
   readonly method: string;
   /** `past-end` reaches beyond the known size of the file. */
   readonly range: 'none' | 'some' | 'past-end';
+  /** If-Range does not count: it belongs to the range, and an origin evaluates it after a validator of the store. */
   readonly isConditional: boolean;
   /** See `unknownPartOf`. */
   readonly unknownPart: string;
