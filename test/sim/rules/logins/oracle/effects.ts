@@ -18,10 +18,11 @@ export const effect = (one: Case): string | undefined =>
 function lostSession({ caused, received, recording, page, request }: Case): string | undefined {
   // The manual states this limit: no cookie reaches a client from the continuation of a body, or from the pieces of a file.
   const source = recording.arrivals[Number(received?.headers[ARRIVAL_ID])];
-  const broken = source?.fault === 'cut' || source?.fault === 'stall' ? source : undefined;
+  const hasBroken = source?.fault === 'cut' || source?.fault === 'stall' || received?.isWhole === false;
+  const continues = ({ id }: Arrival) => source && hasBroken && id > source.id;
   const isPiece = ({ request: { headers } }: Arrival) =>
     page.rule.authorize && ![undefined, request.headers.range, PROBED_RANGE].includes(headers.range);
-  const firstLate = caused.find((one) => isPiece(one) || (broken && one.id > broken.id));
+  const firstLate = caused.find((one) => isPiece(one) || continues(one));
   const changes = caused.filter(changesSession);
   if (!changes.some(({ id }) => !firstLate || id < firstLate.id)) return undefined;
   const lines = received?.headers['set-cookie']?.split(/, ?/) ?? [];
