@@ -2,11 +2,10 @@ import type { BlobHash } from '../../../protocol/core/ids.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Extent, Piece } from '../../../protocol/core/ports/extents.ts';
 import type { SlicedFile } from '../../../protocol/core/slices.ts';
-import { nameInSetCookie } from '../admission/lane.ts';
 import type { Body } from '../formats/text.ts';
 import type { OwnResponse } from '../messages/messages.ts';
 import type { Tunnel } from '../messages/origin-call.ts';
-import { type Fields, linesOf } from '../semantics/fields.ts';
+import type { Fields } from '../semantics/fields.ts';
 import type { ProxiedStream } from './proxied-streams.ts';
 import type { Source } from './source.ts';
 
@@ -119,23 +118,3 @@ export const withEnded = (reply: Reply, ended: (sent: Sent) => void): Reply => (
     ended(sent);
   },
 });
-
-/** Adds the cookies of an `earlier` response for the same client, unless the reply has newer values. */
-export function withCookiesOf(reply: Reply, earlier: Fields): Reply {
-  const { fields, personal = [] } = reply;
-  const newer = linesOf([...fields, ...personal], 'set-cookie').map(nameInSetCookie);
-  const cookies = earlier.filter(
-    ([name, value]) => name === 'set-cookie' && !newer.includes(nameInSetCookie(value)),
-  );
-  if (cookies.length === 0) return reply;
-  const fallback = async (error?: unknown) => {
-    const other = await reply.fallback?.(error);
-    return other && withCookiesOf(other, earlier);
-  };
-  return {
-    ...reply,
-    ...(reply.fallback && { fallback }),
-    personal: [...cookies, ...personal],
-    isPrivate: true,
-  };
-}

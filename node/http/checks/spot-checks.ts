@@ -18,8 +18,9 @@ import { originsOf } from '../../../protocol/sites/origins.ts';
 import type { Admitted, Exchange } from '../admission/exchange.ts';
 import type { EdgeRequest, Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { bodyInMemory, type Reply, withCookiesOf } from '../cache/reply.ts';
+import { bodyInMemory, type Reply } from '../cache/reply.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
+import { oweCookies } from '../delivery/owed-cookies.ts';
 import type { SharedRequest } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
@@ -171,10 +172,7 @@ export class SpotChecks implements Chooser {
     this.#active += 1;
     check.record.counts.requests += 1;
     const sent = unchangedRequest(this.#context, exchange);
-    let stored = hit;
-    const onHead = (fields: Fields) => {
-      stored = withCookiesOf(hit, fields);
-    };
+    const onHead = (fields: Fields) => oweCookies(exchange.request, fields);
     const actual = await fetchSample(this.#context, sent, {
       ...LIMIT,
       isAwaited: true,
@@ -187,9 +185,9 @@ export class SpotChecks implements Chooser {
         this.#active -= 1;
       });
     // Serve a kept file although the origin has removed it, because an open page may still need that script.
-    if (!actual?.body.bytes || outlives(check.resolved, check.stored, actual)) return stored;
+    if (!actual?.body.bytes || outlives(check.resolved, check.stored, actual)) return hit;
     // Serve the hit after an inconclusive error. The origin may fail on what a rule removes, such as long cookies.
-    if (isInconclusive(check, actual) && !isRefusal(actual.status)) return stored;
+    if (isInconclusive(check, actual) && !isRefusal(actual.status)) return hit;
     exchange.request.restore();
     return {
       status: actual.status,

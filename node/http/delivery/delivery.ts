@@ -31,6 +31,7 @@ import { withErrorPage } from './error-pages.ts';
 import { refusalReply } from './errors.ts';
 import { headOf, type PopNames, type Recipient } from './head.ts';
 import { narrowed } from './narrowing.ts';
+import { withOwedCookies } from './owed-cookies.ts';
 import { withRemovedParameters } from './redirected-query.ts';
 import { drained, type Patience, paused, writeExtent } from './writing.ts';
 
@@ -98,11 +99,8 @@ export class Delivery {
     const mayOverflow = Boolean(to.resolved?.effectiveRules.settings.overflow);
     const limits = to.request?.limits?.countsBytes ? to.request.limits : undefined;
     const skipped = response.begun?.sentBytes ?? 0;
-    const reply = withErrorPage(
-      this.#shaped(skipped > 0 ? skipping(chosen, skipped) : chosen, to),
-      message,
-      to.request?.resolved,
-    );
+    const shaped = this.#shaped(skipped > 0 ? skipping(chosen, skipped) : chosen, to);
+    const reply = withOwedCookies(withErrorPage(shaped, message, to.request?.resolved), to.request);
     const { status, body, source, tunnel } = reply;
     const sent: Sending = { status, bytes: skipped, isComplete: false, headAt: undefined };
     const head = () => {

@@ -9,7 +9,7 @@ import type { PersonalRequest, SharedRequest } from './fill.ts';
 
 // Even a GET can change something: the origin may replace the session that it gets, and end the old one. So a request with
 // a session is never sent in the background, and its client waits for the response. If a stored response takes the place
-// of that one, as after a 503, the client still gets its cookies (`withCookiesOf`).
+// of that one, as after a 503, the client still gets its cookies (`delivery/owed-cookies.ts`).
 
 /** Whether the origin gets a credential, an unknown header, or a cookie that is not for analytics. `names` are those in Vary. */
 export function carriesSession(

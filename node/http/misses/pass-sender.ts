@@ -6,9 +6,10 @@ import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Freshened, freshen, withStoredBody } from '../cache/freshen.ts';
-import { type Reply, withCookiesOf } from '../cache/reply.ts';
+import type { Reply } from '../cache/reply.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import { failureReply } from '../delivery/errors.ts';
+import { oweCookies } from '../delivery/owed-cookies.ts';
 import { type Fill, notesOf, type PersonalRequest } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
@@ -155,7 +156,8 @@ export class PassSender {
       : this.#mayBeKept(pass, response) && (await this.#kept(miss, fetched));
     if (other) {
       discard(response);
-      return isRenewing ? withCookiesOf(other, response.headers) : other;
+      if (isRenewing) oweCookies(miss.exchange.request, response.headers);
+      return other;
     }
     if (own) fills.revalidations.observe(own, fetched);
     let isReplaced = false;

@@ -1,18 +1,16 @@
 import { hash } from 'node:crypto';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
-import { coded } from '../../../protocol/core/errors.ts';
 import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
 import { isSigned } from '../../../protocol/sites/key.ts';
 import { followsTo } from '../../../protocol/sites/origins.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { type Reply, withCookiesOf } from '../cache/reply.ts';
-import { failureReply } from '../delivery/errors.ts';
+import type { Reply } from '../cache/reply.ts';
+import { oweCookies } from '../delivery/owed-cookies.ts';
 import { discard } from '../origins/bodies.ts';
 import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
 import { targetOf } from '../origins/redirects.ts';
-import { type Fields, firstOf } from '../semantics/fields.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { expiryOf, isPresigned } from '../semantics/signatures.ts';
@@ -50,41 +48,26 @@ export class Authorizer {
 
   /** Returns the reply of `read` if the client may use the cache, and otherwise that of the origin. Throws `ORIGIN_*`. */
   async guard(exchange: Exchange, read: () => Promise<Reply>): Promise<Reply> {
-    const heads: Fields[] = [];
-    let reply: Reply;
-    try {
-      reply = (await this.#refusalOf(exchange, heads)) ?? (await read());
-    } catch (error) {
-      // Turn a later failure of the origin into a reply, because only that can carry the client's new session.
-      const failure = coded(error);
-      if (!failure.code.startsWith('ORIGIN_') || !heads.some((head) => firstOf(head, 'set-cookie')))
-        throw error;
-      reply = failureReply(failure, this.#context.pop, SOURCE.why, SOURCE.detail);
-    }
-    return heads.reduceRight((later, head) => withCookiesOf(later, head), reply);
+    return (await this.#refusalOf(exchange)) ?? read();
   }
 
-  async #refusalOf(exchange: Exchange, heads: Fields[]): Promise<Reply | undefined> {
+  async #refusalOf(exchange: Exchange): Promise<Reply | undefined> {
     const context = this.#context;
     const whole = originRequest(context, exchange, false);
     const own = authRequestFor(exchange, whole);
-    const refused = await this.#ask(exchange, own, heads);
+    const refused = await this.#ask(exchange, own);
     if (refused && own.method === whole.method && refused.status >= 400 && refused.status !== 416)
       return passedReply(context, exchange, refused, SOURCE);
     const plain = refused ? undefined : canonicalFormOf(exchange, own);
-    const other = refused ?? (plain && (await this.#ask(exchange, plain, heads)));
+    const other = refused ?? (plain && (await this.#ask(exchange, plain)));
     if (!other) return undefined;
     // Send the client's own request instead. The response to the check may differ, as by lacking an error's body.
     discard(other);
     return passedReply(context, exchange, (await askOrigin(context, exchange, whole)).response, SOURCE);
   }
 
-  /** Returns the origin's response, unless it grants access. Adds its fields to `heads`. */
-  async #ask(
-    exchange: Exchange,
-    authRequest: OriginRequest,
-    heads: Fields[],
-  ): Promise<OriginResponse | undefined> {
+  /** Returns the origin's response, unless it grants access. */
+  async #ask(exchange: Exchange, authRequest: OriginRequest): Promise<OriginResponse | undefined> {
     const { clock, metrics } = this.#context.deps;
     const { request, resolved } = exchange;
     const count = (result: string) =>
@@ -98,7 +81,7 @@ export class Authorizer {
     if (askedAt < (this.#grants.get(key) ?? 0)) return void count('remembered');
     const validMs = expiryOf(resolved.verbatim, request.lines('authorization')[0]) - clock.now();
     const { response } = await askOrigin(this.#context, exchange, authRequest);
-    heads.push(response.headers);
+    oweCookies(request, response.headers);
     const isAllowed = isGranted(response, resolved);
     count(isAllowed ? 'allowed' : 'refused');
     if (!isAllowed) return response;
