@@ -96,16 +96,16 @@ function whyOutdated(evidence: Evidence, exchange: Exchange, successor: Revision
     if (action.type === 'write' && event.end > successor.at && isReported)
       return 'an edition is served after a write';
   }
-  const isStored = evidence
-    .exchangesOf(exchange)
-    .some(
-      (other) =>
-        other.visit.pop === visit.pop &&
-        other.visit.person === visit.person &&
-        other.visit.extra === visit.extra &&
-        storedAt(evidence, other) < start &&
-        other.runs[0]?.editions.every(({ revision }) => revision.number >= successor.number),
-    );
+  const isStored = evidence.exchangesOf(exchange).some(
+    (other) =>
+      other.visit.pop === visit.pop &&
+      other.visit.person === visit.person &&
+      other.visit.extra === visit.extra &&
+      // Each device has a variant of its own.
+      (visit.extra !== 'x-device' || evidence.isAnonymous(exchange) || other.visit.client === visit.client) &&
+      storedAt(evidence, other) < start &&
+      other.runs[0]?.editions.every(({ revision }) => revision.number >= successor.number),
+  );
   if (isStored && !hasCrash && !evidence.mayEvict) return 'an older edition returns after a newer one';
   // The time that the origin takes for a head does not count against its lifetime.
   const { thinkMs, originMs } = evidence.setup;
