@@ -131,6 +131,7 @@ describe('A cluster of three PoPs', () => {
   it('spreads a new version that one PoP has fetched', async () => {
     const path = '/updated/z';
     const [first, second, third] = cluster.pops as [Daemon, Daemon, Daemon];
+    for (const pop of cluster.pops) expect(await serves(pop, path, 1)).toBe(true);
     // A version is stamped when it is stored, so one that is stored late would count as the newer one.
     for (const pop of cluster.pops)
       await until('it is stored', async () =>
