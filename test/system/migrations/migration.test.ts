@@ -48,11 +48,14 @@ import { FirstRelease, HOST } from './first-release.ts';
 /** Every change of the disk counts as a step. After the last allowed one, nothing changes, as after a crash. */
 const disk = {
   stepsLeft: Number.POSITIVE_INFINITY,
+  /** The kinds of changes that have failed. */
+  failed: new Set<string>(),
   counted:
-    <A extends unknown[], R>(change: (...args: A) => Promise<R>) =>
+    <A extends unknown[], R>(kind: string, change: (...args: A) => Promise<R>) =>
     async (...args: A): Promise<R> => {
-      if (disk.stepsLeft-- <= 0) throw Object.assign(new Error('no space left'), { code: 'ENOSPC' });
-      return change(...args);
+      if (disk.stepsLeft-- > 0) return change(...args);
+      disk.failed.add(kind);
+      throw Object.assign(new Error('no space left'), { code: 'ENOSPC' });
     },
 };
 
@@ -62,14 +65,14 @@ Object.assign(fs, {
   async open(...args: Parameters<typeof open>) {
     const file = await open(...args);
     return Object.assign(file, {
-      write: disk.counted(file.write.bind(file)),
-      truncate: disk.counted(file.truncate.bind(file)),
+      writev: disk.counted('writev', file.writev.bind(file)),
+      truncate: disk.counted('truncate', file.truncate.bind(file)),
     });
   },
-  rename: disk.counted(rename),
-  unlink: disk.counted(unlink),
-  rm: disk.counted(rm),
-  writeFile: disk.counted(writeFile),
+  rename: disk.counted('rename', rename),
+  unlink: disk.counted('unlink', unlink),
+  rm: disk.counted('rm', rm),
+  writeFile: disk.counted('writeFile', writeFile),
 });
 syncBuiltinESMExports();
 
@@ -102,7 +105,7 @@ const upgrade = (config: Config): Promise<void> =>
       close: () => real.close(),
       table: (spec) => {
         const table = real.table(spec);
-        return Object.assign(table, { batch: disk.counted(table.batch.bind(table)) });
+        return Object.assign(table, { batch: disk.counted('batch', table.batch.bind(table)) });
       },
     };
     if ((await checkFormat(config.dataDir, database, world)) === 'old')
@@ -257,8 +260,7 @@ describe('The migration of a directory of the first release', () => {
       expected = await writeEverything(old);
     });
     const config = configOf();
-    let steps = 0;
-    for (let isInterrupted = true; isInterrupted; steps += 1) {
+    for (let steps = 0, isInterrupted = true; isInterrupted; steps += 1) {
       rmSync(config.dataDir, { recursive: true });
       for (const file of filesIn(source.dataDir))
         cpSync(join(source.dataDir, file), join(config.dataDir, file));
@@ -269,7 +271,8 @@ describe('The migration of a directory of the first release', () => {
       await upgrade(config);
       await expectMigrated(config, old, expected);
     }
-    expect(steps).toBeGreaterThan(30);
+    // The number of steps depends on the random hashes, which may share a folder.
+    expect([...disk.failed].sort()).toEqual(['batch', 'rename', 'truncate', 'unlink', 'writeFile', 'writev']);
   });
 
   it('says that it continues when the disk is full', async () => {
