@@ -223,10 +223,10 @@ export class ClientWrites {
     if (!write || this.#deps.streams.speaks(pop, WRITES_PROTOCOL)) return;
     // Do not purge content that this PoP stores too, because its own replicas are newer than the write.
     if (catalogue.get(key16).some((replica) => replica.content === content)) return;
-    // Do not purge a new file that was stored after the write, because new files are often replicated at once. If a
+    // Do not purge a new file that was fetched after the write, because new files are often replicated at once. If a
     // clock is wrong, the peer only keeps its response until that expires.
-    const storedAt = catalogue.versions.get(variantId(key16, variant))?.stamp.time ?? 0;
-    if (write.isCreated && storedAt > write.at) return;
+    const fetchedAt = catalogue.versions.get(variantId(key16, variant))?.stamp.time ?? 0;
+    if (write.isCreated && fetchedAt > write.at) return;
     this.#add({ ...write, soft: write.soft || clock.now() - write.at > ANNOUNCEMENT_MS });
     this.#deps.purger().notify({ type: 'wake' });
   }

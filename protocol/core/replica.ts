@@ -151,6 +151,8 @@ export interface FetchTicket {
   readonly ordinal: number;
   /** Position among the requests of this process. Unlike a clock, it never goes back. */
   readonly order: number;
+  /** Stamp of the response, if that is a new version. */
+  readonly stamp: Stamp;
   /** When it was issued, demand ms. */
   readonly requestedAt?: number;
   /** `EffectiveRules.configHash` of the request. Only requests with the same one may share the response. */

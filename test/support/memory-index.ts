@@ -86,7 +86,8 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
   }
 
   begin(key: ResourceKey, key16: Key16, site: SiteId, configHash = ''): FetchTicket {
-    return { key, key16, site, ordinal: this.#purges.length, order: 0, configHash };
+    const stamp = { time: 0, counter: this.#counter++, pop: this.#pop };
+    return { key, key16, site, ordinal: this.#purges.length, order: 0, stamp, configHash };
   }
 
   async store(ticket: FetchTicket, response: FetchedResponse): Promise<Replica | undefined> {

@@ -343,7 +343,8 @@ export class ReplicaStore implements ReplicaIndex {
 
   begin(key: ResourceKey, key16: Key16, site: SiteId, configHash?: string): FetchTicket {
     this.slicedFiles.note({ key, site });
-    return { ...this.catalogue.begin(key, key16, site, configHash), requestedAt: this.#world.demand.now() };
+    const now = this.#moment();
+    return { ...this.catalogue.begin(key, key16, site, now, configHash), requestedAt: now.demand };
   }
 
   purgedSince(ticket: FetchTicket, tags?: readonly string[]): boolean {

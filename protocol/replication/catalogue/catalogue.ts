@@ -17,6 +17,7 @@ import {
   type PurgeFence,
   type Replica,
   SHARING_RULES,
+  type Stamp,
 } from '../../core/replica.ts';
 import { fileOfHead, sliceCount, sliceKey } from '../../core/slices.ts';
 import { type Estimates, ReplicaUtility } from '../../placement/replica-utility.ts';
@@ -54,6 +55,7 @@ import {
 //
 // - A response is checked against the purges before it is stored, whether it comes from the origin or from a peer.
 // - A response never replaces one that this PoP has requested later, as long as that is valid and in memory.
+// - A version is stamped with the time of its request, because a slow download may be stored after a newer version.
 // - Holdings of peers are hints. They may be out of date, and most of a large store is known only by its digest.
 // - Only some replicas are in memory. The others are checked against the purges when they are loaded.
 // - Methods change memory synchronously. Those that also affect the disk return a `CatalogueChange` that the caller
@@ -134,7 +136,10 @@ export class Catalogue {
       options.estimates,
     );
     this.kept = new KeptReplicas(budgetBytes, entries.capacity);
-    this.versions = new Versions((id) => this.inventory.find(id) !== undefined);
+    this.versions = new Versions(
+      (id) => this.inventory.find(id) !== undefined,
+      () => this.#requests,
+    );
     this.retained = new RetainedSlices(options.purges);
     this.validity = new ReplicaValidity(options, this.versions);
     this.log = new HoldingsLog(options.incarnation, (id) => this.#row(id));
@@ -165,8 +170,9 @@ export class Catalogue {
     });
   }
 
-  begin(key: ResourceKey, key16: Key16, site: SiteId, configHash = ''): FetchTicket {
-    return { key, key16, site, ordinal: this.#purges.ordinal, order: ++this.#requests, configHash };
+  begin(key: ResourceKey, key16: Key16, site: SiteId, now: Moment, configHash = ''): FetchTicket {
+    const stamp = this.#options.clock.next(now.real);
+    return { key, key16, site, ordinal: this.#purges.ordinal, order: ++this.#requests, stamp, configHash };
   }
 
   /**
@@ -196,8 +202,8 @@ export class Catalogue {
     }
     if (!body && size > this.#options.budgetBytes) return draft;
     const version = this.#isUnannounced({ key, body, source }, id)
-      ? this.#options.clock.next(now.real)
-      : this.#note(id, { content, size, validator: validatorOf(headers) }, now, draft).stamp;
+      ? ticket.stamp
+      : this.#note(id, { content, size, validator: validatorOf(headers) }, ticket, draft);
     const replica: Replica = {
       key,
       key16,
@@ -309,7 +315,7 @@ export class Catalogue {
     const draft = new Draft();
     const renewed = freshen(existing.headers, headers);
     const { content, size } = existing;
-    const version = this.#note(id, { content, size, validator: validatorOf(renewed) }, now, draft);
+    const version = this.#note(id, { content, size, validator: validatorOf(renewed) }, ticket, draft);
     const next = new HeldReplica(
       {
         ...plainReplica(existing),
@@ -317,7 +323,7 @@ export class Catalogue {
         fence,
         requestedAt,
         receivedAt,
-        version: version.stamp,
+        version,
         provenance,
         rules: SHARING_RULES,
         // Otherwise each revalidation would be followed by another first use of the proactive replica.
@@ -529,10 +535,11 @@ export class Catalogue {
     return { held: { content: version.content, size: version.size, fence: NO_FENCE } };
   }
 
-  #note(id: VariantId, seen: Omit<Version, 'stamp'>, now: Moment, draft: Draft): Version {
-    const { noted, version } = this.versions.note(id, seen, () => this.#options.clock.next(now.real));
+  /** Returns the stamp for the replica of a response. */
+  #note(id: VariantId, seen: Omit<Version, 'stamp'>, ticket: FetchTicket, draft: Draft): Stamp {
+    const { noted, version } = this.versions.note(id, { ...seen, stamp: ticket.stamp }, ticket.order);
     if (noted === 'first' || noted === 'new') this.#versionChanged(id, version, draft, noted === 'new');
-    return version;
+    return version.stamp;
   }
 
   #merge(id: VariantId, version: Version, draft: Draft): void {

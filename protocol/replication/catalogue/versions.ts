@@ -64,22 +64,26 @@ export function newer(a: Version, b: Version): Version {
 
 interface Entry {
   version: Version;
+  /** Number of requests that this PoP had sent when it learned of the version. */
+  knownAt: number;
   /** Hashes that this PoP's own fetches have superseded, latest last. */
   recent: BlobHash[];
   returns: number;
 }
 
 /** Result of comparing a fetched response with the newest known version. */
-export type VersionCheck = 'first' | 'same' | 'new' | 'flapping';
+export type VersionCheck = 'first' | 'same' | 'new' | 'older' | 'flapping';
 
 /** The newest known version of each variant, held here or elsewhere. */
 export class Versions {
   readonly #entries = new Map<VariantId, Entry>();
   readonly #isHeld: (id: VariantId) => boolean;
+  readonly #requests: () => number;
 
-  /** `isHeld`: whether a replica of the variant is stored here. */
-  constructor(isHeld: (id: VariantId) => boolean) {
+  /** `isHeld`: whether a replica of the variant is stored here. `requests`: the `order` of the last `FetchTicket`. */
+  constructor(isHeld: (id: VariantId) => boolean, requests: () => number) {
     this.#isHeld = isHeld;
+    this.#requests = requests;
   }
 
   get size(): number {
@@ -90,27 +94,31 @@ export class Versions {
     return this.#entries.get(id)?.version;
   }
 
-  /** Records a response of the origin. */
+  /**
+   * Records the origin's response to the request with this `order`, and returns its version. It replaces a version that
+   * was known before the request, whatever the clocks say. Against one that became known meanwhile, the stamps decide.
+   */
   note(
     id: VariantId,
-    seen: Omit<Version, 'stamp'>,
-    stamp: () => Stamp,
+    seen: Version,
+    order: number,
   ): { readonly noted: VersionCheck; readonly version: Version } {
     const entry = this.#entries.get(id);
     if (!entry) {
-      const version = { ...seen, stamp: stamp() };
-      this.#entries.set(id, { version, recent: [], returns: 0 });
-      return { noted: 'first', version };
+      this.merge(id, seen);
+      return { noted: 'first', version: seen };
     }
     const { version } = entry;
     if (isSameVersion(seen, version)) return { noted: 'same', version };
+    if (entry.knownAt >= order && newer(version, seen) === version) return { noted: 'older', version: seen };
     if (entry.recent.includes(seen.content)) entry.returns += 1;
     else entry.returns = 0;
     if (entry.returns >= MAX_RETURNS) return { noted: 'flapping', version };
     entry.recent = [...entry.recent.filter((c) => c !== version.content), version.content].slice(
       -RECENT_CONTENTS,
     );
-    entry.version = { ...seen, stamp: stampAfter(version.stamp, stamp()) };
+    entry.version = { ...seen, stamp: stampAfter(version.stamp, seen.stamp) };
+    entry.knownAt = this.#requests();
     return { noted: 'new', version: entry.version };
   }
 
@@ -118,11 +126,12 @@ export class Versions {
   merge(id: VariantId, version: Version): boolean {
     const entry = this.#entries.get(id);
     if (!entry) {
-      this.#entries.set(id, { version, recent: [], returns: 0 });
+      this.#entries.set(id, { version, knownAt: this.#requests(), recent: [], returns: 0 });
       return true;
     }
     if (newer(entry.version, version) === entry.version) return false;
     entry.version = version;
+    entry.knownAt = this.#requests();
     return true;
   }
 

@@ -132,11 +132,6 @@ describe('A cluster of three PoPs', () => {
     const path = '/updated/z';
     const [first, second, third] = cluster.pops as [Daemon, Daemon, Daemon];
     for (const pop of cluster.pops) expect(await serves(pop, path, 1)).toBe(true);
-    // A version is stamped when it is stored, so one that is stored late would count as the newer one.
-    for (const pop of cluster.pops)
-      await until('it is stored', async () =>
-        /; hit(?!.*storing)/.test((await get(pop, path)).headers['cache-status'] ?? ''),
-      );
     origin.versions.set(path, 2);
     // `no-cache` makes the first PoP revalidate.
     const insisting = await http({

@@ -56,9 +56,15 @@ describe('Versions', () => {
         fc.array(version, { minLength: 1, maxLength: 12 }),
         fc.infiniteStream(fc.nat()),
         (list, draws) => {
-          const one = new Versions(() => false);
+          const one = new Versions(
+            () => false,
+            () => 0,
+          );
           for (const each of list) one.merge(id, each);
-          const other = new Versions(() => false);
+          const other = new Versions(
+            () => false,
+            () => 0,
+          );
           const shuffled = [...list, ...list].sort(() => (draws.next().value % 2 ? 1 : -1));
           for (const each of shuffled) other.merge(id, each);
           expect(other.get(id)).toEqual(one.get(id));

@@ -79,7 +79,7 @@ class Fixture {
     const { key, key16, site, tags } = what;
     const response = { variant, status: 200, headers, content: hashOf(body), size, tags, source };
     return this.catalogue.store(
-      this.catalogue.begin(key, key16, site, options.configHash),
+      this.catalogue.begin(key, key16, site, at(now), options.configHash),
       { ...response, requestedAt: now, receivedAt: now },
       at(now),
     )?.replica;
@@ -95,7 +95,7 @@ it('Catalogue does not keep the buffer from which a small body was cut', () => {
 
 it('Catalogue lets no response replace a valid one that was requested later', () => {
   const { catalogue, purges, fetch } = bound(new Fixture());
-  const begin = () => catalogue.begin(page.key, page.key16, page.site);
+  const begin = () => catalogue.begin(page.key, page.key16, page.site, at(0));
   const [slow, later] = [begin(), fetch(page, 'new')!];
   const old = { ...later, headers: [], content: hashOf('old') };
   expect(catalogue.store(slow, old, at(2_000))).toBeUndefined();
@@ -126,7 +126,7 @@ it('CatalogueExchange sweeps once for the purges that arrive while its budget is
 
 it('A fetch is not shared after a write through a peer, or after a move of its site', () => {
   const { catalogue, purges, trust } = new Fixture();
-  const ticket = catalogue.begin(page.key, page.key16, page.site);
+  const ticket = catalogue.begin(page.key, page.key16, page.site, at(0));
   const outdated = () =>
     [1, 3, 5].map((requestedAt) => catalogue.validity.purgedSince({ ...ticket, requestedAt }, []));
   purges.writes.reported(page.key16, 2);
@@ -154,7 +154,7 @@ describe('Config hashes of replicas', () => {
     expect(fixture.catalogue.validity.of(held)).toBe('valid');
     const configHash = activate(fixture, { lifetime: '1h' });
     expect(fixture.catalogue.validity.of(held)).toBe('gone');
-    const ticket = fixture.catalogue.begin(page.key, page.key16, page.site, configHash);
+    const ticket = fixture.catalogue.begin(page.key, page.key16, page.site, at(0), configHash);
     expect(fixture.catalogue.refresh(ticket, held, [], 2_000, 2_000, at(2_000))).toBeUndefined();
     expect(fixture.catalogue.adopt(held, at(2_000))).toBeUndefined();
   });
@@ -203,6 +203,36 @@ describe('Catalogue versions', () => {
     expect(catalogue.validity.of(whole)).toBe('stale');
   });
 
+  it('follow the order of the requests, in whichever order PoPs store and announce them', () => {
+    const { key, key16, site } = page;
+    const template = new Fixture().fetch(page, 'any')!;
+    for (let seed = 1; seed <= 200; seed += 1) {
+      const random = seededRandom(seed);
+      const pops = [1, 2, 3].map((n) => new Fixture(n).catalogue);
+      const due: (() => unknown)[] = [];
+      let now = 1_000;
+      const runOne = () => due.splice(random.uint32() % due.length, 1)[0]?.();
+      for (const body of ['1', '2', '3', '4']) {
+        const pop = pops[random.uint32() % pops.length]!;
+        const ticket = pop.begin(key, key16, site, at(++now));
+        due.push(() => {
+          pop.store(ticket, { ...template, headers: [], content: hashOf(body) }, at(++now));
+          const rows = [{ id: key16, version: pop.versions.get(key16)! }];
+          for (const peer of pops) due.push(() => peer.learn(rows, at(++now)));
+        });
+        for (let steps = random.uint32() % 4; steps > 0 && due.length > 0; steps -= 1) runOne();
+      }
+      while (due.length > 0) runOne();
+      for (const pop of pops) {
+        expect(pop.versions.get(key16)?.content, `seed ${seed}`).toBe(hashOf('4'));
+        for (const held of pop.get(key16))
+          expect(pop.validity.of(held), `seed ${seed}`).toBe(
+            held.content === hashOf('4') ? 'valid' : 'stale',
+          );
+      }
+    }
+  });
+
   it('stop changing when the origin alternates between two bodies', () => {
     const { fetch } = bound(new Fixture());
     const stamps = new Set<string>();
@@ -234,7 +264,14 @@ describe('Catalogue versions', () => {
     expect(catalogue.adopt({ ...held, receivedAt: 9_000 }, at(9_000))).toBeUndefined();
     // If the origin confirms the old content, it becomes the newest version.
     const { key, key16, site } = page;
-    const change = catalogue.refresh(catalogue.begin(key, key16, site), held, [], 9_000, 9_000, at(9_000));
+    const change = catalogue.refresh(
+      catalogue.begin(key, key16, site, at(9_000)),
+      held,
+      [],
+      9_000,
+      9_000,
+      at(9_000),
+    );
     expect(catalogue.validity.of(change!.replica!)).toBe('valid');
     expect(change!.replica!.version.time).toBeGreaterThan(600_000);
   });
@@ -259,7 +296,7 @@ function bound(fixture: Fixture) {
 describe('Catalogue with purges', () => {
   it('does not store a response that was requested before a purge', () => {
     const { catalogue, purges, fetch } = bound(new Fixture());
-    const ticket = catalogue.begin(page.key, page.key16, page.site);
+    const ticket = catalogue.begin(page.key, page.key16, page.site, at(0));
     purgeAt(purges, tag('news'), { soft: true });
     const response: FetchedResponse = {
       variant: '',
@@ -280,7 +317,7 @@ describe('Catalogue with purges', () => {
   it('lets a 304 clear only soft purges from before the request', () => {
     const { catalogue, purges, fetch } = bound(new Fixture());
     const { key, key16, site } = page;
-    const begin = () => catalogue.begin(key, key16, site);
+    const begin = () => catalogue.begin(key, key16, site, at(0));
     const held = fetch(page, 'x')!;
     purgeAt(purges, url(key), { soft: true, time: 10 });
     expect(catalogue.validity.of(held)).toBe('stale');
@@ -456,7 +493,14 @@ describe('Catalogue announcements', () => {
     expect([publish(announce), writes]).toEqual([[], []]);
     expect(sweep().announce).toEqual([]);
     const { key, key16, site } = page;
-    const confirmed = here.catalogue.refresh(here.catalogue.begin(key, key16, site), held, [], 9, 9, at(9));
+    const confirmed = here.catalogue.refresh(
+      here.catalogue.begin(key, key16, site, at(0)),
+      held,
+      [],
+      9,
+      9,
+      at(9),
+    );
     expect(publish(confirmed!.announce)).toEqual([popOf(1)]);
     // For a purge by URL, the peer can check the fence itself.
     purgeAt(there.purges, url(key), { soft: true, time: 50 });
