@@ -156,8 +156,7 @@ export class Reports {
     if (hasWatches(resolved.site)) deps.watch?.(requested, served);
     if (shareable && !isRefusal(status) && weight !== 0) this.#context.repeated.count(requested, stored, at);
     // Read the cookies only now and then. Doing so for each hit would cost a tenth of its time.
-    if (stored && (!stored.readers || (stored.readers === 'members' && at >= stored.watchedUntil)))
-      stored.readers = request.mayBeMember ? 'members' : 'guests';
+    if (stored && (!stored.readers || at >= stored.watchedUntil)) stored.readBy(request);
     if (shareable && stored) refresher.watch(stored, at);
     deps.observe({
       key16: resolved.key16,

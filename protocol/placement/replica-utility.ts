@@ -133,6 +133,8 @@ interface Requests {
   readonly site: SiteId;
   size: number;
   count: number;
+  /** Those that did not need a response of their own from the origin. A refresh would not help the others. */
+  shared: number;
   readonly clients: Set<number>;
   /** Of the first request; see `Observation.askedOrigin`. */
   readonly askedOrigin: boolean;
@@ -230,17 +232,25 @@ export class ReplicaUtility {
     // Busy PoPs receive many requests for few resources, so each resource and client is handled once.
     const resources = new Map<Key16, Requests>();
     for (const { key16, site, size, clientPrefix, shareable, askedOrigin = false, count = 1 } of requests) {
-      const known = resources.get(key16) ?? { site, size: 0, count: 0, clients: new Set(), askedOrigin };
+      const known = resources.get(key16) ?? {
+        site,
+        size: 0,
+        count: 0,
+        shared: 0,
+        clients: new Set(),
+        askedOrigin,
+      };
       resources.set(key16, known);
       known.size = Math.max(known.size, size);
       known.count += count;
+      if (shareable || !askedOrigin) known.shared += count;
       // A private response must not become a co-requested file, because other clients cannot use it.
       if (shareable) known.clients.add(clientPrefix);
     }
     // Order no file that this batch requests. Its replica would come too late, but the request would count as its use.
     const isAhead = ({ resource }: ReplicationOrder) =>
       !resources.has(this.#numbers.keyOf(resource) as Key16);
-    return [...resources].flatMap(([key16, { site, size, count, clients, askedOrigin }]) => {
+    return [...resources].flatMap(([key16, { site, size, count, shared, clients, askedOrigin }]) => {
       const resource = this.#tracked.use(key16, size, site);
       // A proactive replica counts as used only if it saved a client the wait for the origin.
       if (askedOrigin && !this.#tracked.ordered.has(key16)) this.#utility.copies.evicted(resource);
@@ -249,7 +259,7 @@ export class ReplicaUtility {
       this.#utility.count(resource, now, count);
       this.eviction.read(key16);
       this.families.requested(key16, now);
-      this.#tracked.lastRequests.add(resource, now, count);
+      this.#tracked.lastRequests.add(resource, now, shared);
       const coRequested = (client: number) =>
         this.#utility
           .visit(resource, client, now)

@@ -223,6 +223,9 @@ export class Outcomes {
       if (first !== fill) return this.replyOf(miss, wanted, this.#fills.move(wanted.requester, fill, first));
     }
     const { status, headers, body, length, file, isReusable, rule, isFromPeer, receivedAt } = streaming;
+    // The response to a background request is refreshed without a hit, so it must know who has read it on arrival.
+    if (fill.isOwnRequest)
+      void streaming.stored.then((replica) => replica && this.#context.stored(replica).readBy(request));
     // Store a body in one piece at full speed, or a slowed client would hold a connection to the origin until its end.
     if (request.limits?.isSlowed && streaming.end !== 'doubtful') body.hurry();
     return {

@@ -26,7 +26,7 @@ import { Calendar } from './calendar.ts';
 // - A response is refreshed only if another request is expected within its lifetime, or was announced.
 // - Only variants that a background request can select are refreshed, so none that depend on a cookie.
 // - A PoP does not refresh a response that only clients with sessions or credentials have read, or they might get the page
-//   for guests for ever. Their requests still count as demand, so a PoP that has not read its copy may keep renewing it.
+//   for guests for ever. Their hits still count as demand, so a PoP that has not read its copy may keep renewing it.
 // - An error never replaces the stored response, and further hits do not repeat a failed refresh.
 // - If the parent does not respond in time, the PoP asks the origin itself.
 

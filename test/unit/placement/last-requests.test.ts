@@ -57,3 +57,18 @@ it.each([
     expect(utility.isExpectedWithin(file.key16, 1_000 * periodS, at + 31_000)).toBe(expected);
   },
 );
+
+it.each([
+  { name: 'hits with credentials', shareable: false, askedOrigin: false, expected: true },
+  { name: 'misses that were stored', shareable: true, askedOrigin: true, expected: true },
+  { name: 'personal responses', shareable: false, askedOrigin: true, expected: false },
+])('$name are demand for a refresh: $expected', ({ shareable, askedOrigin, expected }) => {
+  const stored = { budgetBytes: 1e6, has: () => true, random: () => undefined };
+  const utility = new ReplicaUtility('here' as PopId, stored, { holders: () => [] }, 100);
+  const file = { key16: '1'.repeat(32) as Key16, site: 'www' as SiteId, bytes: 1, size: 1 };
+  const at = Date.UTC(2026, 0, 5);
+  utility.request([
+    { ...file, region: 'eu' as RegionId, clientPrefix: 1, at, count: 3, shareable, askedOrigin },
+  ]);
+  expect(utility.isExpectedWithin(file.key16, 10_000, at + 1_000)).toBe(expected);
+});
