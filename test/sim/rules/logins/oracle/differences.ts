@@ -167,14 +167,15 @@ function isWithdrawn({ others, arrivals, startedAt, page }: Case, sources: reado
         other.received?.isWhole &&
         other.received.headers[ARRIVAL_ID] === String(arrival.id),
     );
-  const expiry = Math.max(...sources.map((source) => answeredAt(source) + lifetimeMs(source))) + SLACK_MS / 2;
-  // A storable refusal may take the place of a response that is still fresh, which withdraws nothing.
+  const expiryOf = (source: Arrival) => answeredAt(source) + lifetimeMs(source);
+  const expiry = Math.max(...sources.map(expiryOf)) + SLACK_MS / 2;
+  // A PoP may have lost its response before the last one expires: a storable refusal takes the place of a fresh one, and
+  // any other withdraws an expired one.
   const replacements = arrivals.filter(
     (one) =>
       one.whole.status !== 200 &&
-      isStorable(one) &&
       one.at <= expiry &&
-      sources.some(({ at }) => at < one.at),
+      sources.some((source) => (isStorable(one) ? source.at : expiryOf(source)) < one.at),
   );
   const holders = sources
     .flatMap(readersOf)
