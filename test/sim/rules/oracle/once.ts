@@ -182,7 +182,9 @@ function whyUninvited(arrival: Arrival, evidence: Evidence): string | undefined 
     return 'Presage requested a URL that had no reusable response, and that no content named';
   if (!settings.prefetch && !namers.some(({ request }) => isWatched(request, sentAt, evidence)))
     return 'Presage prefetched from the origin without permission';
-  if (proofs.length > 0) return 'Presage prefetched a URL that had proved useless';
+  // A personal request does not join a prefetch that is waiting for its turn, so its response may come too late.
+  if (proofs.some((one) => !mayBePersonal(one) || namers.every(({ at }) => one.answeredAt < at)))
+    return 'Presage prefetched a URL that had proved useless';
   const alike = arrivals.filter((one) => one.resource && patternOf(one.resource) === patternOf(resource));
   return alike.filter(isProof).length >= PROOFS_MAX
     ? 'Presage prefetched a pattern of URLs that had proved useless'

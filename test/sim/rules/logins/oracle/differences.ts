@@ -11,11 +11,13 @@ import {
   formsOf,
   isAnonymous,
   isAnswered,
+  isKnownLink,
   isShareable,
   isSigned,
   isStorable,
   lifetimeMs,
   mayServe,
+  personalHeadersOf,
   says,
   staleMs,
 } from './sharing.ts';
@@ -200,8 +202,10 @@ function isWithdrawn({ others, arrivals, startedAt, page }: Case, sources: reado
   );
 }
 
+/** An unknown link looks like any other URL. */
 const passesForGuest = (request: Request): boolean =>
-  isAnonymous(request) || (hasOnlyAnalytics(request) && !request.headers.authorization);
+  (personalHeadersOf(request).length === 0 && !isKnownLink(request)) ||
+  (hasOnlyAnalytics(request) && !request.headers.authorization);
 
 /** Members may get the page for guests while guests keep it in the store, but must not keep it there themselves. */
 function lockout(

@@ -40,13 +40,23 @@ export function failure(one: Case): string | undefined {
   const needsFirstSource = isOnlySource && (deaths.length > 0 || mayReadAlong(one));
   if (!received.isWhole) return needsFirstSource ? undefined : `failure: a download is cut${cause}`;
   // The reader of a stalled body tries one other source. If that has other bytes, it waits, and spares the origin.
-  // So it does if it reads its client's own variant, and the other source is the shared one.
-  const isOwnVariant = /; collapsed.*; unkeyed=/.test(received.headers['cache-status'] ?? '');
-  if ((needsFirstSource || isOwnVariant) && faults.some(({ fault }) => fault === 'stall')) return undefined;
+  if ((needsFirstSource || hasRival(one)) && faults.some(({ fault }) => fault === 'stall')) return undefined;
   const ownMs = own.reduce((sum, { thinkMs }) => sum + thinkMs, 0);
   return endedAt - startedAt - ownMs > PATIENCE_MS
     ? `failure: a request waits for a timeout${cause}`
     : undefined;
+}
+
+/** Whether the client has read along with a stalled body, while a shared one for somebody else has arrived. */
+function hasRival(one: Case): boolean {
+  const source = one.recording.arrivals[Number(one.received?.headers[ARRIVAL_ID])];
+  return (
+    source?.fault === 'stall' &&
+    mayReadAlong(one) &&
+    one.arrivals.some(
+      (other) => other.whole.member !== source.whole.member && isShareable(other) && other.at < one.endedAt,
+    )
+  );
 }
 
 /** Only a body with a strong validator, or a segment, may reach others before its end. */

@@ -8,10 +8,12 @@ import type { Arrival, Request } from '../record.ts';
 
 const PERSONAL_HEADERS = ['cookie', 'authorization', 'x-key', 'x-app'];
 
-const personalHeadersOf = ({ headers }: Request): string[] =>
+export const personalHeadersOf = ({ headers }: Request): string[] =>
   PERSONAL_HEADERS.filter((name) => name in headers);
 
 export const isSigned = ({ target }: Request): boolean => marksIn(target).length > 0;
+export const isKnownLink = (request: Request): boolean =>
+  isSigned(request) && !UNKNOWN_LINKS.some((link) => request.target.includes(link));
 export const isAnonymous = (request: Request): boolean =>
   personalHeadersOf(request).length === 0 && !isSigned(request);
 
@@ -86,8 +88,7 @@ export function isShareable(arrival: Arrival): boolean {
   if (!isStorable(arrival)) return false;
   if (personal.length === 0 || page.rule.authorize) return true;
   // An unknown link is stored like any other URL, so only its holders can read its response.
-  const isKnownLink = isSigned(request) && !UNKNOWN_LINKS.some((link) => request.target.includes(link));
-  if (status !== 200 || request.method !== 'GET' || isKnownLink) return false;
+  if (status !== 200 || request.method !== 'GET' || isKnownLink(request)) return false;
   if (varyOf(arrival).some((name) => personal.includes(name))) return false;
   if (personal.join() === 'authorization') return invitesSharing(arrival);
   return personal.join() === 'cookie' && hasOnlyAnalytics(request);
