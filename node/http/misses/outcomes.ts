@@ -134,9 +134,12 @@ export class Outcomes {
       return { reason: 'discarded', discarded, stale: undefined, marker };
     }
     if (outcome.kind === 'uncacheable' && leader) return this.#ofUncacheable(miss, wanted, outcome);
-    // Retry after an outcome that says nothing about this request: a cache failure, the response to another client's
-    // range, or that to a background request, which an origin may refuse.
-    const isTelling = outcome.kind === 'failed' ? !isOfCache(outcome.error) : outcome.why !== 'partial';
+    // Retry after an outcome that says nothing about this request: a cache failure, a version that a parent could not
+    // complete, the response to another client's range, or that to a background request, which an origin may refuse.
+    const isTelling =
+      outcome.kind === 'failed'
+        ? !isOfCache(outcome.error) && outcome.error.code !== 'ORIGIN_CHANGED'
+        : outcome.why !== 'partial';
     if (!isTelling || (!leader && fill.isOwnRequest)) return { reason: 'unrelated' };
     if (outcome.kind === 'uncacheable')
       return { reason: isDistress(outcome.response.status) ? 'unshared' : 'withdrawn' };

@@ -9,7 +9,7 @@ import { simulate } from './simulation.ts';
  */
 const SEEDS = [
   5, 8, 10, 14, 24, 37, 220_183, 240_230, 260_166, 280_470, 283_164, 283_279, 283_558, 283_596, 283_759,
-  284_144, 284_341, 290_050, 290_120, 292_325,
+  284_144, 284_341, 290_050, 290_120, 292_325, 295_779,
 ];
 
 it.each(SEEDS)('the site of seed %i neither leaks nor breaks', async (seed) => {
