@@ -36,8 +36,9 @@ export function refusalResponse(error: PresageError, pop: string, tlsPort?: numb
 export const refusalReply = (error: PresageError, pop: string, tlsPort: number | undefined): Reply =>
   ownReply(refusalResponse(error, pop, tlsPort), { kind: 'none', error: error.code });
 
-/** Whether only the cache has failed, so that the origin can still serve the client. */
-export const isOfCache = ({ code }: PresageError): boolean => /^(?:CONTENT|STORE)_/.test(code);
+/** Whether the origin can still serve a client that has no byte yet: only the cache has failed, or one version is gone. */
+export const isRecoverable = ({ code }: PresageError): boolean =>
+  /^(?:CONTENT_|STORE_|ORIGIN_CHANGED)/.test(code);
 
 /** Returns the reply to a miss whose fetch has failed. */
 export const failureReply = (error: PresageError, pop: string, why: Forwarded, detail?: string): Reply =>

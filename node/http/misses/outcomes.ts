@@ -10,7 +10,7 @@ import { heldAfterFailure, reuseOf } from '../cache/lookup.ts';
 import { NO_BODY, type Reply, type Sent, withEnded } from '../cache/reply.ts';
 import type { Source } from '../cache/source.ts';
 import { ageOf, type StoredResponse } from '../cache/stored-response.ts';
-import { failureReply, isOfCache } from '../delivery/errors.ts';
+import { failureReply, isRecoverable } from '../delivery/errors.ts';
 import type { Fill, FillOutcome, FillRequest, Streaming } from '../fills/fill.ts';
 import { extentOf } from '../fills/fill-request.ts';
 import type { Fills, Joined } from '../fills/fills.ts';
@@ -134,12 +134,9 @@ export class Outcomes {
       return { reason: 'discarded', discarded, stale: undefined, marker };
     }
     if (outcome.kind === 'uncacheable' && leader) return this.#ofUncacheable(miss, wanted, outcome);
-    // Retry after an outcome that says nothing about this request: a cache failure, a version that a parent could not
-    // complete, the response to another client's range, or that to a background request, which an origin may refuse.
-    const isTelling =
-      outcome.kind === 'failed'
-        ? !isOfCache(outcome.error) && outcome.error.code !== 'ORIGIN_CHANGED'
-        : outcome.why !== 'partial';
+    // Retry after an outcome that says nothing about this request: a recoverable failure, the response to another
+    // client's range, or that to a background request, which an origin may refuse.
+    const isTelling = outcome.kind === 'failed' ? !isRecoverable(outcome.error) : outcome.why !== 'partial';
     if (!isTelling || (!leader && fill.isOwnRequest)) return { reason: 'unrelated' };
     if (outcome.kind === 'uncacheable')
       return { reason: isDistress(outcome.response.status) ? 'unshared' : 'withdrawn' };
@@ -260,7 +257,7 @@ export class Outcomes {
       file,
       fallback: async (error) => {
         const failure = error === undefined ? undefined : coded(error);
-        if (failure && leader && !isOfCache(failure)) return failureReply(failure, pop, why);
+        if (failure && leader && !isRecoverable(failure)) return failureReply(failure, pop, why);
         // Withdraw the fill and retry: another client's request has failed, or the bytes are no longer there.
         fill.withdraw();
         return undefined;

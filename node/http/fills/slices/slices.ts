@@ -14,7 +14,7 @@ import type { Resolved } from '../../admission/request.ts';
 import type { Cache } from '../../cache/cache.ts';
 import type { EdgeContext } from '../../cache/context.ts';
 import type { BodySource, Reply } from '../../cache/reply.ts';
-import { failureReply, isOfCache } from '../../delivery/errors.ts';
+import { failureReply, isRecoverable } from '../../delivery/errors.ts';
 import type { BegunFile } from '../../messages/messages.ts';
 import { BodyChecksum } from '../../origins/body-checksum.ts';
 import { type BodyOffer, BodyReader, type Sources } from '../../origins/body-reader.ts';
@@ -218,7 +218,7 @@ export class Slices {
         if (slicer.isRetired(file)) return head.fallback?.();
         const failure = coded(error);
         // If the origin has refused or redirected this client, it should get that response.
-        if (isOfCache(failure) || failure.data.refusal !== undefined) return passOn();
+        if (isRecoverable(failure) || failure.data.refusal !== undefined) return passOn();
         return request.lane === 'personal' ? passOn() : failureReply(failure, context.pop, 'partial');
       },
       // Report only the size of the head, because slices have their own demand.
