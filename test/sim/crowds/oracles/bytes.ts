@@ -45,7 +45,11 @@ function ofBody(evidence: Evidence, exchange: Exchange): Finding | undefined {
 
 /** Whether a write has kept the validator during a response. Without a cache, a download that resumes would be mixed too. */
 function isFooled(evidence: Evidence, exchange: Exchange): boolean {
-  const writes = evidence.during(exchange, ['write'], REPORT_MS);
+  // A PoP that was down learns of those writes only after its start.
+  const downtimes = evidence
+    .during(exchange, ['crash'], REPORT_MS)
+    .filter(({ action }) => 'pop' in action && action.pop === exchange.visit.pop);
+  const writes = [exchange, ...downtimes].flatMap((time) => evidence.during(time, ['write'], REPORT_MS));
   return exchange.file.validator === 'kept' && writes.some(({ path }) => path === exchange.path);
 }
 
