@@ -123,7 +123,7 @@ describe.runIf(hasLoopbackNetwork())('Abandoned requests', () => {
     await begin();
     const socket = attack(bytes);
     await eventually(() => open.size).toBe(count);
-    if (bytes.includes('/large')) await once(socket, 'data');
+    if (bytes.includes('/large')) await eventually(() => socket.bytesRead).toBeGreaterThan(0);
     socket[leave]();
     await eventually(() => open.size).toBe(0);
   });
