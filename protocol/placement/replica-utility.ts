@@ -133,7 +133,7 @@ interface Requests {
   readonly site: SiteId;
   size: number;
   count: number;
-  /** Those that did not need a response of their own from the origin. A refresh would not help the others. */
+  /** Number of requests that a refresh would help: all but those for which the origin sent a personal response. */
   shared: number;
   readonly clients: Set<number>;
   /** Of the first request; see `Observation.askedOrigin`. */

@@ -47,7 +47,7 @@ export function failure(one: Case): string | undefined {
     : undefined;
 }
 
-/** Whether the client has read along with a stalled body, while a shared one for somebody else has arrived. */
+/** Whether the client's body has stalled, and the cache may have offered it another person's page as the next source. */
 function hasRival(one: Case): boolean {
   const source = one.recording.arrivals[Number(one.received?.headers[ARRIVAL_ID])];
   return (
