@@ -106,7 +106,9 @@ export function mayServe(arrival: Arrival, reader: Request): boolean {
     const isSame = (name: string) => request.headers[name] === headers[name];
     // The coding that a client gets is judged by itself.
     if (!varyOf(arrival).every((name) => name === 'accept-encoding' || isSame(name))) return false;
-    return PERSONAL_HEADERS.every(isSame) || (whole.status === 200 && isShareable(arrival));
+    if (PERSONAL_HEADERS.every(isSame)) return true;
+    // As with the page for guests, only `Vary` says that a further cookie or token would change a 200.
+    return whole.status === 200 && (personalHeadersOf(request).every(isSame) || isShareable(arrival));
   });
 }
 
