@@ -91,7 +91,7 @@ export function servePeers(
     forwardable: (key16) => puller.forwardable(key16),
     fetchSlice: (site, slice, { from, signal }, isReplication, headers) =>
       edge.replication.sliceOnBehalf(site, slice, { network: from, signal }, isReplication, headers),
-    refresh: (site, name) => edge.refresher.refreshOnBehalf(site, name),
+    refresh: (site, name, isUnread) => edge.refresher.refreshOnBehalf(site, name, { isUnread }),
     isLocalOnly(replica) {
       const stored = edge.parse(replica);
       return stored.validity(store.replicas) === 'unconfirmed' || !stored.fitsRules || stored.followsSidecar;

@@ -54,7 +54,8 @@ const REQUEST_FIELDS_7 = {
   traceparent: optional(text(TRACEPARENT_LENGTH)),
   /**
    * - `range`: has no effect. PoPs of 0.1 send it.
-   * - `copy`: a holder may delay its reply, so that the PoPs that replicate a file keep their order for all slices.
+   * - `copy`: no client of the caller has requested it. A holder may delay a slice, so that the PoPs that replicate a file
+   *   keep their order for all slices. A parent may refuse a refresh.
    * - `relay`: a PoP that is pulling the replica replies when it can forward it.
    */
   purpose: optional(v.pipe(text(5), v.picklist(['range', 'copy', 'relay']))),

@@ -46,6 +46,8 @@ export type PeerUse = 'if-faster' | 'preferred' | 'younger';
 export interface Younger {
   readonly variant: string;
   readonly maxAgeMs: number;
+  /** See `Pull.isUnread`. */
+  readonly isUnread: boolean;
 }
 
 /** PoPs to ask if the origin fails, or is late. */

@@ -423,7 +423,7 @@ export class Upstream {
         firstByteOf: (size) => parseRanges(lines('range')[0] ?? '', size)?.[0]?.start,
         beforeStore: request.awaitRun,
         ...hooks,
-        ...(younger && { variant: younger.variant, maxAgeMs: younger.maxAgeMs }),
+        ...(younger && { variant: younger.variant, maxAgeMs: younger.maxAgeMs, isUnread: younger.isUnread }),
         ...(pace && { pace }),
       });
     } catch (error) {

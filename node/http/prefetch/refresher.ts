@@ -1,7 +1,7 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { lasts } from '../../../protocol/core/clock-steps.ts';
-import { codeOf } from '../../../protocol/core/errors.ts';
+import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
@@ -26,7 +26,7 @@ import { Calendar } from './calendar.ts';
 // - A response is refreshed only if another request is expected within its lifetime, or was announced.
 // - Only variants that a background request can select are refreshed, so none that depend on a cookie.
 // - A PoP does not refresh a response that only clients with sessions or credentials have read, or they might get the page
-//   for guests for ever. Their hits still count as demand, so a PoP that has not read its copy may keep renewing it.
+//   for guests for ever. Their hits are demand, so a parent also refuses that refresh to a child whose copy nobody has read.
 // - An error never replaces the stored response, and further hits do not repeat a failed refresh.
 // - If the parent does not respond in time, the PoP asks the origin itself.
 
@@ -128,9 +128,12 @@ export class Refresher {
   async refreshOnBehalf(
     site: Site,
     name: VariantName,
-    how: Pick<FillDetails, 'beforeStore'> = {},
+    { isUnread = false, ...how }: Pick<FillDetails, 'beforeStore'> & { readonly isUnread?: boolean } = {},
   ): Promise<Replica | undefined> {
-    return this.#fill('renewal', site, name, { ...how, stored: await this.#load(name) });
+    const stored = await this.#load(name);
+    if (isUnread && stored?.readers === 'members')
+      throw new PresageError('CONTENT_UNCACHEABLE', 'only clients with sessions have read the response');
+    return this.#fill('renewal', site, name, { ...how, stored });
   }
 
   close(): void {
@@ -285,6 +288,7 @@ export class Refresher {
       // Accept a peer's response only if it is too young to be due for its own refresh.
       younger: {
         variant: name.variant,
+        isUnread: stored.readers === undefined,
         maxAgeMs: Math.max(0, Math.floor(freshOnArrivalMs(stored) - 2 * leadMs - earlyMs)),
         // If the parent does not respond, time must remain for the origin.
         timeoutMs: Math.max(realLeadMs / 2 + originMs, Math.min(PEERS_NEED_MS, latestMs)),

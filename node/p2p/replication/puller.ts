@@ -75,6 +75,8 @@ export interface Pull extends Waiter {
   readonly variant?: string;
   /** See `ReplicaRequest.maxAgeMs`. */
   readonly maxAgeMs?: number;
+  /** Whether no client has read the copy that this pull refreshes. */
+  readonly isUnread?: boolean;
   /** See `ReplicaRequest.fetchOnBehalf`. */
   readonly fetchOnBehalf?: ReplicaRequest['fetchOnBehalf'];
   /** Called if a parent could not share the origin's response. */
@@ -164,7 +166,7 @@ export class Puller {
     const usable = holders.filter(
       (pop) => !this.watchdog.skips(pop, request.fetchOnBehalf ? 'fetches' : 'offers'),
     );
-    const copied = purposeOf(request) === 'copy' ? request.file : undefined;
+    const copied = isCopiedSlice(request) ? request.file : undefined;
     const near = this.#byDistance(usable, copied && this.#chainHolders.get(copied)).slice(0, OFFERS_MAX);
     const senders = new Set(near.filter((pop) => !this.watchdog.skips(pop, 'transfers')));
     const accept = this.#deps.offers.begin(request.key16);
@@ -229,7 +231,7 @@ export class Puller {
       variant: request.variant,
       fetchOnBehalf: request.fetchOnBehalf,
       maxAgeMs: request.maxAgeMs,
-      purpose: purposeOf(request),
+      purpose: isCopiedSlice(request) || request.isUnread ? 'copy' : undefined,
       arriving,
       inlineBytes,
     };
@@ -464,9 +466,7 @@ export class Puller {
   }
 }
 
-function purposeOf({ isBulk, pace }: Pull): ReplicaRequest['purpose'] {
-  return isBulk && pace ? 'copy' : undefined;
-}
+const isCopiedSlice = ({ isBulk, pace }: Pull): boolean => isBulk === true && pace !== undefined;
 
 /** Returns the body that a peer sent. Throws `CONTENT_MISMATCH` if it is not the content of the replica. */
 function verified(replica: Replica, body: Uint8Array): Uint8Array {

@@ -60,10 +60,11 @@ export interface ReplicaServerDeps extends Pick<World, 'clock' | 'demand' | 'tra
     isReplication: boolean,
     headers?: string,
   ): Promise<Replica | undefined>;
-  /** Revalidates a response for a peer, or fetches it. */
+  /** Revalidates a response for a peer, or fetches it. `isUnread` if no client has read the peer's copy. */
   refresh(
     site: Site,
     name: Pick<Replica, 'key' | 'key16' | 'variant' | 'clientHeaders'>,
+    isUnread: boolean,
   ): Promise<Replica | undefined>;
   /** Whether the last response for a resource could not be stored. */
   isUncacheable(key16: Key16): boolean;
@@ -187,7 +188,7 @@ async function offerReplica(
   const inline = replica.size > 0 ? [replica.content] : [];
   const chunks = replica.body ? inline : await deps.blobs.chunkHashes(replica.content);
   if (replica.size > inlineBytes) {
-    if (request.purpose === 'copy') await deps.receivers.turn(replica, from);
+    if (request.purpose === 'copy' && sliceOf(replica.key)) await deps.receivers.turn(replica, from);
     return offerContent(deps, from, { replica, chunks });
   }
   const content = await readBody(deps.blobs, replica);
@@ -231,12 +232,13 @@ async function fetchForPeer(
   allowedSite(deps, deps.self, id);
   if (site.shield === 'off') throw new PresageError('CONTENT_FORBIDDEN', 'the site has no parents');
   const slice = sliceOf(key);
-  if (slice) return deps.fetchSlice(site, slice, caller, request.purpose === 'copy', headers);
+  const isCopy = request.purpose === 'copy';
+  if (slice) return deps.fetchSlice(site, slice, caller, isCopy, headers);
   // Any other request may be that of a client, which needs all of its headers.
   const { key16, variant, maxAgeMs } = request;
   return variant === undefined || maxAgeMs === undefined
     ? undefined
-    : deps.refresh(site, { key, key16, variant, clientHeaders: headers });
+    : deps.refresh(site, { key, key16, variant, clientHeaders: headers }, isCopy);
 }
 
 /**
