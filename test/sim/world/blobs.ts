@@ -64,7 +64,8 @@ interface Partial {
   readonly held: Map<number, Uint8Array>;
   /** Readers that wait for a chunk, or for the end. */
   waiting: (() => void)[];
-  isOpen: boolean;
+  /** The transfers that share it. It is open while there is one. */
+  readonly writers: Set<symbol>;
 }
 
 function wake(partial: Partial): void {
@@ -95,7 +96,7 @@ export class VirtualBlobs {
 
   crash(): void {
     this.#life += 1;
-    for (const partial of this.#partials.values()) partial.isOpen = false;
+    for (const partial of this.#partials.values()) partial.writers.clear();
   }
 
   /** Returns all blobs, and the chunks of unfinished ones. */
@@ -162,7 +163,7 @@ export class OpenBlobs implements Blobs {
   async *read(hash: BlobHash, start = 0, end = Number.POSITIVE_INFINITY): AsyncIterable<Uint8Array> {
     let at = start;
     const partial = this.#partials.get(hash);
-    while (!this.has(hash) && partial?.isOpen && at < end) {
+    while (!this.has(hash) && partial?.writers.size && at < end) {
       const index = Math.floor(at / CHUNK_BYTES);
       const chunk = partial.held.get(index);
       if (chunk) {
@@ -227,14 +228,11 @@ export class OpenBlobs implements Blobs {
     checkManifest(manifest, this.#world.maxObjectBytes);
     const { hash, chunks } = manifest;
     if (this.has(hash)) return FINISHED;
-    const partial: Partial = this.#partials.get(hash) ?? { held: new Map(), waiting: [], isOpen: true };
+    const partial: Partial = this.#partials.get(hash) ?? { held: new Map(), waiting: [], writers: new Set() };
     this.#partials.set(hash, partial);
-    partial.isOpen = true;
-    const { held } = partial;
-    const close = () => {
-      partial.isOpen = false;
-      wake(partial);
-    };
+    const { held, writers } = partial;
+    const writer = Symbol();
+    writers.add(writer);
     return {
       request: (index) => ({
         content: hash,
@@ -255,10 +253,14 @@ export class OpenBlobs implements Blobs {
         held.clear();
         await this.#store(bytes).finally(() => {
           this.#partials.delete(hash);
-          close();
+          writers.clear();
+          wake(partial);
         });
       },
-      abort: async () => close(),
+      async abort() {
+        writers.delete(writer);
+        wake(partial);
+      },
     };
   }
 

@@ -222,16 +222,17 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       expect((await collect(blobs.read(manifest.hash))).equals(bytes)).toBe(true);
     });
 
-    it('keeps a shared assembler open when one of two callers aborts', async () => {
+    it('keeps a shared assembler open, also for its readers, when one of two callers aborts', async () => {
       const bytes = randomBytes(2 * CHUNK_BYTES);
       const manifest = manifestOf(bytes);
       const [one, two] = [await blobs.resume(manifest), await blobs.resume(manifest)];
       await write(one, 0, chunkOf(bytes, 0));
+      const read = collect(blobs.read(manifest.hash));
       await one.abort();
       await one.abort();
       for (const index of two.missing()) await write(two, index, chunkOf(bytes, index));
       await two.finish();
-      expect((await collect(blobs.read(manifest.hash))).equals(bytes)).toBe(true);
+      expect((await read).equals(bytes)).toBe(true);
     });
 
     it('takes the chunk of one caller after another has finished their shared assembler', async () => {
