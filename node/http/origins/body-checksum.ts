@@ -12,6 +12,7 @@ export class BodyChecksum {
   /** The last extents, as one. Their hash is not added yet, because that of the next one may include them. */
   #pending: Extent | undefined;
   #length = 0;
+  #tag: Buffer | undefined;
 
   get length(): number {
     return this.#length + (this.#pending?.length ?? 0);
@@ -59,7 +60,7 @@ export class BodyChecksum {
     this.#length += digest.length;
   }
 
-  /** Returns a check whether another body starts with the same bytes. Call it once, and add nothing afterwards. */
+  /** Returns a check whether another body starts with the same bytes. Add nothing afterwards. */
   comparison(): { add(piece: Uint8Array): void; isEqual(): boolean } {
     const other = new BodyChecksum();
     let [at, next] = [0, 0];
@@ -83,8 +84,10 @@ export class BodyChecksum {
   }
 
   #finish(): Buffer {
+    if (this.#tag) return this.#tag;
     this.#addPending();
     this.#mac.final();
-    return this.#mac.getAuthTag();
+    this.#tag = this.#mac.getAuthTag();
+    return this.#tag;
   }
 }

@@ -113,6 +113,7 @@ export class BodyReader<Bytes extends Piece> {
   /** Finds a source that continues the body. Returns the last failure if there is none. */
   async #replace(cause: PresageError): Promise<PresageError | undefined> {
     const tried = { servers: 0, failures: 0, pauses: 0, pausedMs: 0 };
+    const sent = this.#sent;
     for (let failure = cause; ; ) {
       if (failure.code !== 'ORIGIN_CHANGED' && /^(?:ORIGIN|HTTP)_/.test(failure.code)) {
         const ms = Math.max(Number(failure.data.retryAfterMs ?? 0), PAUSE_MS * 2 ** tried.pauses++);
@@ -131,7 +132,8 @@ export class BodyReader<Bytes extends Piece> {
         if (!offer) return failure;
         if (!this.#joins(offer)) {
           if (offer.status === 200 && this.#end === this.#model.length) offer = withLength(offer, this.#end);
-          if (!(await this.#beginsAlike(offer))) throw refusalOf(offer);
+          // A comparison costs the start of a body, so only the first and the last attempt get one.
+          if (!(await this.#beginsAlike(offer, isLast ? sent : this.#sent))) throw refusalOf(offer);
         }
         this.#source.close?.();
         this.#source = offer;
@@ -141,14 +143,14 @@ export class BodyReader<Bytes extends Piece> {
         failure = coded(error, 'ORIGIN_UNREACHABLE');
       }
       // Try further servers only after another version. Other failures have a limit of their own.
-      if (failure.code === 'ORIGIN_CHANGED')
-        tried.servers = Math.max(
-          tried.servers + 1,
-          version && offer?.readers() === this.#model.readers() ? 0 : SERVERS_MAX,
-        );
+      const isOtherVersion = failure.code === 'ORIGIN_CHANGED';
+      const isForOthers = isOtherVersion && offer?.readers() !== this.#model.readers();
+      if (isOtherVersion)
+        tried.servers = Math.max(tried.servers + 1, version && !isForOthers ? 0 : SERVERS_MAX);
       else if (!isLimit(failure)) tried.failures += 1;
       if (
-        cause === STALLED ||
+        // A stalled source may still go on, so it gets one rival. The response for other readers is none.
+        (cause === STALLED && !isForOthers) ||
         failure.code === 'CANCELLED' ||
         tried.servers > SERVERS_MAX ||
         tried.failures >= FAILURES_MAX
@@ -175,8 +177,8 @@ export class BodyReader<Bytes extends Piece> {
   }
 
   /** Compares the start of a body with the bytes sent. The client then gets just that body, so it becomes the model. */
-  async #beginsAlike(offer: BodyOffer<Bytes>): Promise<boolean> {
-    const [model, sent] = [this.#model, this.#sent];
+  async #beginsAlike(offer: BodyOffer<Bytes>, sent: BodyChecksum | undefined): Promise<boolean> {
+    const model = this.#model;
     const [known, offered] = [placeOf(model), placeOf(offer)];
     const isAlike =
       offer.status === model.status &&
@@ -189,7 +191,7 @@ export class BodyReader<Bytes extends Piece> {
     const isRange = sent.length < end || this.#end < known.end;
     if (isRange && preferredValidator(offer.headers) !== preferredValidator(model.headers)) return false;
     const [comparison, again] = [sent.comparison(), new BodyChecksum()];
-    // Drop the checksum, because the comparison uses it up.
+    // Drop the checksum, because nothing can be added after a comparison.
     this.#sent = undefined;
     for await (const piece of bytesOf(offer.read(end - sent.length, end, false))) {
       comparison.add(piece);

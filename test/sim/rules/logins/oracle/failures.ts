@@ -64,11 +64,13 @@ const mayReadAlong = ({ received, recording }: Case): boolean =>
   (received?.headers.etag?.startsWith('"') ?? received?.headers['last-modified'] !== undefined) ||
   (recording.plot.site.preset === 'hls' && received?.headers['content-type'] !== 'text/html');
 
-/** A response never mixes versions, so it is cut if the origin no longer has the one that it began with for its client's address. */
+/** A response never mixes versions, so it is cut if the origin no longer has the one that it began with for its client. */
 const isVersionGone = ({ received, recording, page, steps, direct, visit, endedAt }: Case): boolean =>
   (steps.some(({ type }) => type === 'edit' || type === 'admit' || type === 'forget') ||
     writesOf(recording, page).some(({ at }) => at <= endedAt) ||
     page.logins.includes('address') ||
+    // The origin has called a member's page public.
+    recording.arrivals[Number(received?.headers[ARRIVAL_ID])]?.whole.member !== direct[0]?.member ||
     (visit.person.has.includes('link') && page.linksExpireAt <= endedAt)) &&
   direct.some(({ stamp }) => stamp !== received?.stamps[0]?.text);
 
