@@ -62,7 +62,8 @@ export class BodyReader<Bytes extends Piece> {
   /** The source whose head names the version, and the one that is being read. */
   #model: BodyOffer<Bytes>;
   #source: BodyOffer<Bytes>;
-  #sent: BodyChecksum | undefined;
+  /** The checksums of the bytes sent, in order. A comparison ends the last one. Empty if none is possible. */
+  readonly #sent: BodyChecksum[];
   #at: number;
 
   /** `sent` allows a comparison. It has the bytes that the client has got before `range`. */
@@ -72,7 +73,7 @@ export class BodyReader<Bytes extends Piece> {
     this.#sources = sources;
     this.#at = range.start;
     this.#end = range.end;
-    this.#sent = sent;
+    this.#sent = sent ? [sent] : [];
   }
 
   /** Throws the failure of the last source. */
@@ -88,7 +89,7 @@ export class BodyReader<Bytes extends Piece> {
             Math.min(end, this.#end) - start,
             hasChoice,
           )) {
-            const adding = this.#sent?.addPiece(piece);
+            const adding = this.#sent.at(-1)?.addPiece(piece);
             if (adding) await adding;
             this.#at += piece.length;
             yield piece;
@@ -113,7 +114,6 @@ export class BodyReader<Bytes extends Piece> {
   /** Finds a source that continues the body. Returns the last failure if there is none. */
   async #replace(cause: PresageError): Promise<PresageError | undefined> {
     const tried = { servers: 0, failures: 0, pauses: 0, pausedMs: 0 };
-    const sent = this.#sent;
     for (let failure = cause; ; ) {
       if (failure.code !== 'ORIGIN_CHANGED' && /^(?:ORIGIN|HTTP)_/.test(failure.code)) {
         const ms = Math.max(Number(failure.data.retryAfterMs ?? 0), PAUSE_MS * 2 ** tried.pauses++);
@@ -132,8 +132,9 @@ export class BodyReader<Bytes extends Piece> {
         if (!offer) return failure;
         if (!this.#joins(offer)) {
           if (offer.status === 200 && this.#end === this.#model.length) offer = withLength(offer, this.#end);
-          // A comparison costs the start of a body, so only the first and the last attempt get one.
-          if (!(await this.#beginsAlike(offer, isLast ? sent : this.#sent))) throw refusalOf(offer);
+          // A comparison costs the start of a body, so after another version only the last attempt gets one.
+          const mayCompare = tried.servers === 0 || isLast;
+          if (!(mayCompare && (await this.#beginsAlike(offer)))) throw refusalOf(offer);
         }
         this.#source.close?.();
         this.#source = offer;
@@ -177,28 +178,27 @@ export class BodyReader<Bytes extends Piece> {
   }
 
   /** Compares the start of a body with the bytes sent. The client then gets just that body, so it becomes the model. */
-  async #beginsAlike(offer: BodyOffer<Bytes>, sent: BodyChecksum | undefined): Promise<boolean> {
-    const model = this.#model;
+  async #beginsAlike(offer: BodyOffer<Bytes>): Promise<boolean> {
+    const [model, parts] = [this.#model, [...this.#sent]];
     const [known, offered] = [placeOf(model), placeOf(offer)];
     const isAlike =
       offer.status === model.status &&
       codingOf(offer.headers) === codingOf(model.headers) &&
       offered.start === known.start &&
       (offered.end === known.end || model.length === undefined);
-    if (!sent || !isAlike) return false;
-    const end = this.#at - known.start;
+    if (parts.length === 0 || !isAlike) return false;
+    let at = this.#at - known.start - parts.reduce((sum, { length }) => sum + length, 0);
     // Require equal validators for a range, not just equal bytes, because a client could join it with other ranges.
-    const isRange = sent.length < end || this.#end < known.end;
+    const isRange = at > 0 || this.#end < known.end;
     if (isRange && preferredValidator(offer.headers) !== preferredValidator(model.headers)) return false;
-    const [comparison, again] = [sent.comparison(), new BodyChecksum()];
-    // Drop the checksum, because nothing can be added after a comparison.
-    this.#sent = undefined;
-    for await (const piece of bytesOf(offer.read(end - sent.length, end, false))) {
-      comparison.add(piece);
-      again.add(piece);
+    this.#sent.push(new BodyChecksum());
+    for (const part of parts) {
+      const comparison = part.comparison();
+      for await (const piece of bytesOf(offer.read(at, at + part.length, false))) comparison.add(piece);
+      if (!comparison.isEqual()) return false;
+      at += part.length;
     }
-    if (!comparison.isEqual()) return false;
-    [this.#model, this.#sent] = [offer, again];
+    this.#model = offer;
     return true;
   }
 }

@@ -82,6 +82,11 @@ export class Download implements Competitor {
     return this.isOpen && !this.#isGivingWay && start >= this.#last.end && end <= this.#options.range.end;
   }
 
+  /** Whether the response is open, and a reader of this range may be reading from it. */
+  hasCut({ start, end }: ByteRange): boolean {
+    return this.isOpen && start < this.#last.end && end > this.#options.range.start;
+  }
+
   /** Whether a range will arrive because its client keeps reading. */
   brings(range: ByteRange): boolean {
     return this.#isOwned && !this.#isPaused && this.contains(range);

@@ -172,7 +172,7 @@ export class SliceReader {
             at - offset,
             Math.min(range.end, end) - start - offset,
             // Never give up on the client's own open response when it stalls. The origin may not repeat it.
-            attempt < ATTEMPTS_MAX && !this.#own?.isOpen,
+            attempt < ATTEMPTS_MAX && !this.#own?.hasCut({ start, end }),
           )) {
             at += piece.length;
             yield piece;

@@ -42,3 +42,31 @@ it.each(['cut', 'stall'] as const)(
     expect(judge(recording).map(({ what }) => what)).toEqual([]);
   },
 );
+
+it('completes a download although the origin has stalled on a slice that another client requested', async () => {
+  const drawn = drawPlot(1, 1);
+  const page: Page = {
+    ...drawn.pages[0]!,
+    logins: [],
+    rule: {},
+    personal: [],
+    guestStatus: 200,
+    guestHeaders: { 'cache-control': 'max-age=600' },
+    etag: 'common',
+    hasLength: true,
+    hasRanges: true,
+    bytes: 16 << 20,
+    thinkMs: 0,
+    pieceMs: 2,
+  };
+  const visit = (id: number, at: number) =>
+    ({ type: 'visit', at, page, person: { id, pop: 0, has: [] }, method: 'GET', headers: {} }) satisfies Step;
+  const steps: Step[] = [
+    { ...visit(1, 0), pauseMs: 1_500 },
+    { type: 'fault', fault: 'stall', at: 500, page },
+    { ...visit(2, 600), headers: { range: `bytes=${15 << 20}-` }, leavesMs: 3_000 },
+  ];
+  const recording = await simulate({ ...drawn, refusedPop: undefined, pages: [page], steps });
+  expect(recording.arrivals.map(({ fault }) => fault)).toContain('stall');
+  expect(judge(recording).map(({ what }) => what)).toEqual([]);
+});
