@@ -1,7 +1,7 @@
 /** No request may fail that would have worked directly from its own PoP, unless the origin has failed that very request. */
 import { ARRIVAL_ID, EXCHANGE_ID } from '../../history.ts';
 import { accepts, isSafe, rangeOf } from '../../oracle/http.ts';
-import { writesOf } from '../state.ts';
+import type { Arrival } from '../record.ts';
 import { type Case, deathsOf, isAbandoned, SLACK_MS, wouldFailDirectly } from './case.ts';
 import { isAnonymous, isShareable, lifetimeMs } from './sharing.ts';
 
@@ -11,10 +11,10 @@ const LOCK_MS = 5_000;
 const PATIENCE_MS = 50_000;
 
 /** Whether the status comes from a fault, and not from the application. */
-export function isError({ received, recording }: Case): boolean {
-  const source = recording.arrivals[Number(received?.headers[ARRIVAL_ID])];
+export function isError(one: Case): boolean {
+  const { received } = one;
   return (
-    source?.fault === 'refused' ||
+    sourceOf(one)?.fault === 'refused' ||
     ![200, 206, 302, 304, 401, 402, 403, 404, 412].includes(received?.status ?? 0)
   );
 }
@@ -49,7 +49,7 @@ export function failure(one: Case): string | undefined {
 
 /** Whether the client's body has stalled, and the cache may have offered it another person's page as the next source. */
 function hasRival(one: Case): boolean {
-  const source = one.recording.arrivals[Number(one.received?.headers[ARRIVAL_ID])];
+  const source = sourceOf(one);
   return (
     source?.fault === 'stall' &&
     mayReadAlong(one) &&
@@ -59,20 +59,23 @@ function hasRival(one: Case): boolean {
   );
 }
 
-/** Only a body with a strong validator, or a segment, may reach others before its end. */
-const mayReadAlong = ({ received, recording }: Case): boolean =>
-  (received?.headers.etag?.startsWith('"') ?? received?.headers['last-modified'] !== undefined) ||
-  (recording.plot.site.preset === 'hls' && received?.headers['content-type'] !== 'text/html');
+const sourceOf = ({ recording, received }: Case): Arrival | undefined =>
+  recording.arrivals[Number(received?.headers[ARRIVAL_ID])];
 
-/** A response never mixes versions, so it is cut if the origin no longer has the one that it began with for its client. */
-const isVersionGone = ({ received, recording, page, steps, direct, visit, endedAt }: Case): boolean =>
-  (steps.some(({ type }) => type === 'edit' || type === 'admit' || type === 'forget') ||
-    writesOf(recording, page).some(({ at }) => at <= endedAt) ||
-    page.logins.includes('address') ||
-    // The origin has called a member's page public.
-    recording.arrivals[Number(received?.headers[ARRIVAL_ID])]?.whole.member !== direct[0]?.member ||
-    (visit.person.has.includes('link') && page.linksExpireAt <= endedAt)) &&
-  direct.some(({ stamp }) => stamp !== received?.stamps[0]?.text);
+/** Only a body with a strong validator, or a segment, may reach others before its end. */
+function mayReadAlong(one: Case): boolean {
+  const headers = sourceOf(one)?.whole.headers ?? {};
+  return (
+    (headers.etag?.startsWith('"') ?? headers['last-modified'] !== undefined) ||
+    (one.recording.plot.site.preset === 'hls' && one.received?.headers['content-type'] !== 'text/html')
+  );
+}
+
+/** A response never mixes versions, so it is cut if the origin no longer gives its client the one that it began with. */
+function isVersionGone(one: Case): boolean {
+  const source = sourceOf(one);
+  return source !== undefined && one.direct.some(({ stamp }) => stamp !== source.whole.stamp);
+}
 
 /** An ETag proves nothing across requesters, so an unshareable response for an address cannot continue a shared body. */
 const getsOnlyOwnResponses = ({ page, own }: Case): boolean =>
