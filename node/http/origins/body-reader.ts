@@ -32,6 +32,9 @@ const isLimit = ({ code, data }: PresageError): boolean =>
   data.retryAfterMs !== undefined ||
   data.refusal === 503;
 
+const isOriginFailing = ({ code }: PresageError): boolean =>
+  code !== 'ORIGIN_CHANGED' && /^(?:ORIGIN|HTTP)_/.test(code);
+
 /** The error of a source that has stopped sending, but can still be read. */
 export const STALLED = new PresageError('CONTENT_MISSING', 'the source has stalled');
 
@@ -115,7 +118,7 @@ export class BodyReader<Bytes extends Piece> {
   async #replace(cause: PresageError): Promise<PresageError | undefined> {
     const tried = { servers: 0, failures: 0, pauses: 0, pausedMs: 0 };
     for (let failure = cause; ; ) {
-      if (failure.code !== 'ORIGIN_CHANGED' && /^(?:ORIGIN|HTTP)_/.test(failure.code)) {
+      if (isOriginFailing(failure)) {
         const ms = Math.max(Number(failure.data.retryAfterMs ?? 0), PAUSE_MS * 2 ** tried.pauses++);
         tried.pausedMs += ms;
         if ((await this.#sources.pause?.(ms, tried.pausedMs)) === false) return failure;
@@ -144,14 +147,13 @@ export class BodyReader<Bytes extends Piece> {
         failure = coded(error, 'ORIGIN_UNREACHABLE');
       }
       // Try further servers only after another version. Other failures have a limit of their own.
-      const isOtherVersion = failure.code === 'ORIGIN_CHANGED';
-      const isForOthers = isOtherVersion && offer?.readers() !== this.#model.readers();
-      if (isOtherVersion)
-        tried.servers = Math.max(tried.servers + 1, version && !isForOthers ? 0 : SERVERS_MAX);
+      const isOtherVersion = offer !== undefined && this.#isOtherVersion(offer);
+      if (failure.code === 'ORIGIN_CHANGED')
+        tried.servers = Math.max(tried.servers + 1, version && isOtherVersion ? 0 : SERVERS_MAX);
       else if (!isLimit(failure)) tried.failures += 1;
       if (
-        // A stalled source may still go on, so it gets one rival. The response for other readers is none.
-        (cause === STALLED && !isForOthers) ||
+        // A stalled source may still go on, so spare an origin that fails or has another version.
+        (cause === STALLED && (isOriginFailing(failure) || isOtherVersion)) ||
         failure.code === 'CANCELLED' ||
         tried.servers > SERVERS_MAX ||
         tried.failures >= FAILURES_MAX
@@ -168,6 +170,12 @@ export class BodyReader<Bytes extends Piece> {
     const isStrong =
       size !== undefined && this.#model.readers() && ifRangeMatches(validator, headers, receivedAt);
     return isStrong ? { size, validator, coding: codingOf(headers) } : undefined;
+  }
+
+  /** A response that cannot be joined may also have the same version, or be one for other readers. */
+  #isOtherVersion({ readers, headers }: BodyOffer<Bytes>): boolean {
+    const model = this.#model;
+    return readers() === model.readers() && preferredValidator(headers) !== preferredValidator(model.headers);
   }
 
   #joins(offer: BodyOffer<Bytes>): boolean {

@@ -47,26 +47,42 @@ it.each([
   expect(await continuedWith(pieces)).toBe(received);
 });
 
+/** Stalls after "ab", and breaks off after "cd". */
+async function* slow(start: number) {
+  yield Buffer.from(start === 0 ? 'ab' : 'cd');
+  throw start === 0 ? STALLED : new PresageError('CONTENT_MISSING');
+}
+
+function offerWith(text: string, etag: string): BodyOffer<Buffer> {
+  async function* whole() {
+    yield Buffer.from(text);
+  }
+  return { ...head, headers: [['etag', etag]], length: 6, read: forwardOnly(whole(), 6) };
+}
+
 it.each([
   ['abcdef', 'abcdef'],
   ['xbcdef', 'abcd, cut'],
   ['abcxef', 'abcd, cut'],
-])(
-  'after a comparison has failed during a stall, a later source with "%s" gives "%s"',
-  async (later, received) => {
-    async function* slow(start: number) {
-      yield Buffer.from(start === 0 ? 'ab' : 'cd');
-      throw start === 0 ? STALLED : new PresageError('CONTENT_MISSING');
-    }
-    async function* whole(text: string) {
-      yield Buffer.from(text);
-    }
-    const offers = ['uvwxyz', later].map((text) => ({
-      ...head,
-      length: 6,
-      read: forwardOnly(whole(text), 6),
-    }));
-    const sources = { mayContinue: () => true, next: async () => offers.shift() };
-    expect(await textOf({ ...head, length: 6, read: slow }, sources)).toBe(received);
-  },
-);
+])('after a failed comparison during a stall, a source with "%s" gives "%s"', async (later, received) => {
+  const offers = [offerWith('uvwxyz', 'W/"2"'), offerWith(later, 'W/"1"')];
+  const sources = { mayContinue: () => true, next: async () => offers.shift() };
+  expect(await textOf({ ...offerWith('', 'W/"1"'), read: slow }, sources)).toBe(received);
+});
+
+it.each([
+  ['is for other readers', () => ({ ...offerWith('uvwxyz', '"2"'), readers: () => 'client' as const }), 2],
+  ['has the version in another shape', () => ({ ...offerWith('abcdef', '"1"'), status: 206 }), 2],
+  ['is missing in the cache', () => Promise.reject(new PresageError('CONTENT_MISSING')), 2],
+  ['is another version', () => offerWith('uvwxyz', '"2"'), 1],
+  ['is a failure of the origin', () => Promise.reject(new PresageError('ORIGIN_TIMEOUT')), 1],
+])('counts the sources of a stalled body if the first %s', async (_, rival, expected) => {
+  async function* stalling(start: number) {
+    yield Buffer.from(start === 0 ? 'ab' : 'cdef');
+    if (start === 0) throw STALLED;
+  }
+  let asked = 0;
+  const next = async () => (asked++ === 0 ? rival() : offerWith('abcdef', '"1"'));
+  const text = await textOf({ ...offerWith('', '"1"'), read: stalling }, { mayContinue: () => true, next });
+  expect([text, asked]).toEqual(['abcdef', expected]);
+});
