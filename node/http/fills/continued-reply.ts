@@ -156,10 +156,13 @@ export function continuedReply(
     const isStrong =
       status === 200 && body.size !== undefined && hasStrongValidator(fields, offer.receivedAt);
     // Under forward auth, the next source gets the client's credentials, and so may send a response for it alone.
-    const needsProof = !isStrong || lane === 'authorized';
+    // A client's own bytes may keep their validator when its session has ended.
+    const isOwn = offer.readers() === 'client';
+    const needsProof = !isStrong || lane === 'authorized' || isOwn;
     const isCompared = source.stored ? end - start === size : source.isCollapsed && needsProof;
     const checksum = isCompared ? new BodyChecksum() : undefined;
-    for await (const piece of new BodyReader(offer, { start, end }, sources, checksum).read()) {
+    const model = checksum && isOwn ? { ...offer, readers: () => undefined } : offer;
+    for await (const piece of new BodyReader(model, { start, end }, sources, checksum).read()) {
       hasBegun = true;
       yield piece;
     }
