@@ -133,7 +133,14 @@ export function stampede(one: Case): string | undefined {
     ({ request, visit }) =>
       isAnonymous(request) && visit.person.pop === one.visit.person.pop && visit.method === 'GET',
   );
-  const plain = guests.filter(({ visit }) => !visit.leavesMs && Object.keys(visit.headers).length === 0);
+  // The 404 for a range is not stored, so those who have waited for it ask by themselves.
+  const refusals = ofGuests.filter(({ status, request }) => status === 404 && request.headers.range);
+  const plain = guests.filter(
+    ({ visit, startedAt, endedAt }) =>
+      !visit.leavesMs &&
+      Object.keys(visit.headers).length === 0 &&
+      !refusals.some(({ at }) => startedAt <= at + page.thinkMs && at < endedAt),
+  );
   // The lock ends, also if a parent has kept the first request waiting.
   if (guests.some(({ startedAt, endedAt }) => startedAt + LOCK_MS <= last.at && last.at < endedAt))
     return undefined;
