@@ -145,7 +145,12 @@ const isArriving = ({ others, startedAt }: Case, { request, fault }: Arrival): b
 function coversError(one: Case, source: Arrival): boolean {
   const { arrivals, page, request } = one;
   const { headers } = source.whole;
-  const faults = arrivals.filter((later) => (later.fault || isLate(later)) && later.at >= source.at);
+  // While a request is overdue, clients get the expired response at once, even if a later request has brought it.
+  const isOverdue = ({ fault, at }: Arrival) =>
+    fault === 'hang' && at + TIMEOUT_MS < one.startedAt + SLACK_MS;
+  const faults = arrivals.filter(
+    (other) => isOverdue(other) || ((other.fault || isLate(other)) && other.at >= source.at),
+  );
   if ((!wouldFailDirectly(one) && faults.length === 0) || forbidsStale(headers)) return false;
   if (page.rule.staleIfError) return true;
   // A client's limit is no outage.
