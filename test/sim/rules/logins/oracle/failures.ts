@@ -77,11 +77,18 @@ function isVersionGone(one: Case): boolean {
   return source !== undefined && one.direct.some(({ stamp }) => stamp !== source.whole.stamp);
 }
 
-/** An ETag proves nothing across requesters, so an unshareable response for an address cannot continue a shared body. */
-const getsOnlyOwnResponses = ({ page, own }: Case): boolean =>
-  page.logins.includes('address') &&
-  own.length > 0 &&
-  own.every((one) => one.whole.member && !isShareable(one));
+/**
+ * An ETag proves nothing across requesters, so a member's unshareable response cannot continue a shared body. It is the only
+ * one for a listed address, and after the origin has begun to refuse guests.
+ */
+function getsOnlyOwnResponses({ page, own }: Case): boolean {
+  const successes = own.filter(({ whole }) => whole.status === 200);
+  return (
+    (page.logins.includes('address') || successes.length < own.length) &&
+    successes.length > 0 &&
+    successes.every((one) => one.whole.member && !isShareable(one))
+  );
+}
 
 /** Whether the origin has called each part of a body shareable, and has given all of them the body's strong ETag. */
 const isDeclaredOne = ({ received, arrivals }: Case): boolean =>
