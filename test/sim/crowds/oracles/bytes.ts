@@ -78,7 +78,8 @@ function mayGetThatOfGuests(evidence: Evidence, exchange: Exchange): boolean {
 function storedAt(evidence: Evidence, exchange: Exchange): number {
   const { head, end, ending, file } = exchange;
   const status = cacheStatusOf(exchange);
-  if (head && /; hit|fwd=partial; (?!.*(?:fwd-status|detail=small-range))/.test(status)) return head.at;
+  if (head && /; hit|fwd=partial; (?!.*(?:fwd-status|detail=(?:small-range|range-ahead)))/.test(status))
+    return head.at;
   const isWhole =
     (head?.status === 200 && ending === 'whole') ||
     (evidence.isSliced(file) && evidence.isAnonymous(exchange));
