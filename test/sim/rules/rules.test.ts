@@ -19,6 +19,8 @@ const FAILED_ONCE = [
   270322,
   // A parent that knows a URL to have no lifetime discards the response to a child's request without cookies.
   271141,
+  // A child states the client's address under a new charter, which its parent has yet to take.
+  280804,
 ];
 const SEEDS = [...USUAL_SEEDS, ...FAILED_ONCE];
 const FEATURES = [

@@ -148,8 +148,17 @@ export const unchangedUnderRules = forEachExchange((exchange, effectiveRules, ev
   if (!first) return undefined;
   if (effectiveRules.status !== undefined) return 'a request with a fixed response reached the origin';
   const address = first.request.headers['x-forwarded-for'];
-  if (!effectiveRules.forwardedFor(exchange.address).includes(address))
-    return 'the origin got the wrong address';
+  const judgeAddress = (rules: EffectiveRules) =>
+    rules.forwardedFor(exchange.address).includes(address) ? undefined : 'the origin got the wrong address';
+  const complaint = judgeAddress(effectiveRules);
+  // While a charter spreads, the parent may have another edition, which hides the address.
+  const isHiddenByParent =
+    address === undefined &&
+    first.shield !== undefined &&
+    !underAnyEdition(evidence, { pop: first.shield, from: exchange.startedAt, to: first.sentAt }, (edition) =>
+      judgeAddress(new EffectiveRules(edition, exchange.request, exchange.address)),
+    );
+  if (complaint && !isHiddenByParent) return complaint;
   // The slices of a common file are requested without the headers that Presage does not know.
   const isSlice = 'if-range' in first.request.headers;
   const removed = isSlice ? undefined : changedPart(first.request, effectiveRules.unreduced);
