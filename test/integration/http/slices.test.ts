@@ -64,6 +64,15 @@ function replicate(slice: Slice) {
 }
 
 describe('Sliced files', () => {
+  it('slices the whole file with which the origin answers the range of an older version', async () => {
+    await begin();
+    const { status, body } = await get(`${4 * MIB}-`, { 'if-range': '"0"' });
+    expect([status, body.equals(FILM)]).toEqual([200, true]);
+    await stored(10);
+    expect(await expectRange(5 * MIB, 6 * MIB)).toContain('hit');
+    expect(origin.requests).toHaveLength(1);
+  });
+
   it('fetches only the missing slices, with If-Range', async () => {
     await begin();
     await expectRange(8 * MIB + 5, FILM.length);

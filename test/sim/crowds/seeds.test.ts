@@ -10,7 +10,7 @@ import { simulate } from './simulation.ts';
 const FAULT_SEEDS = [
   8, 10, 43, 51, 82, 83, 95, 115, 136, 152, 302, 480, 529, 646, 10_056, 11_326, 40_403, 50_443, 70_348,
   100_333, 101_210, 101_773, 130_452, 131_469, 140_579, 151_318, 180_438, 180_515, 190_557, 196_164, 197_948,
-  199_522, 203_312,
+  199_522, 203_312, 213_590,
 ];
 /** They reach the other marks. After a change of `draw/`, choose them again by what `npm run sim` reports. */
 const MARK_SEEDS = [342, 371, 372, 379, 385, 388, 390, 398, 408, 962, 1_172];

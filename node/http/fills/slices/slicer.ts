@@ -326,7 +326,11 @@ function sizeToSlice(request: FillRequest, response: OriginResponse): number | u
       range.start === 0 && range.end >= HEAD_BYTES && firstOf(ownRange, 'if-range') === undefined;
     return hasHead && range.size > wholeMaxOf(request, response) ? range.size : undefined;
   }
-  if (extent !== 'by-size' || status !== 200 || length <= WHOLE_BYTES_MAX) return undefined;
+  // A 200 for the range of another version is an ordinary download. For any other range, it shows that ranges are ignored.
+  const isDownload =
+    extent === 'by-size' ||
+    !ifRangeMatches(ownRange && firstOf(ownRange, 'if-range'), headers, response.receivedAt);
+  if (!isDownload || status !== 200 || length <= WHOLE_BYTES_MAX) return undefined;
   // Do not slice if the origin needs a token, which may expire before a slow client needs the last slice.
   if (resolved.signed || needsClient(resolved.effectiveRules.settings)) return undefined;
   // Keep the file whole, because the origin's digest can verify all of it, but not a slice.
