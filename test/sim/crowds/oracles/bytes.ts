@@ -1,6 +1,7 @@
 import { type Edition, editionFor, PREVIEW_BYTES, type Revision } from '../editions.ts';
 import { cacheStatusOf, type Exchange, overlap, revisionsOf } from '../history.ts';
 import { about, type Evidence, type Finding } from './evidence.ts';
+import { isCutOff } from './refusals.ts';
 
 // Bytes: a body is one edition, which is meant for its requester and not outdated. Once a PoP has stored a newer one, no
 // later request there gets an older one.
@@ -118,6 +119,7 @@ function whyOutdated(evidence: Evidence, exchange: Exchange, successor: Revision
   // An origin that is down records no fetch.
   const isFailing =
     evidence.hasNoOrigin(exchange) ||
+    isCutOff(evidence, exchange) ||
     evidence.fetchesOf(exchange).some((fetch) => fetch.fault && overlap(fetch, exchange));
   return start > successor.at + freshMs && !isFailing ? 'an expired edition is served' : undefined;
 }

@@ -129,7 +129,7 @@ function competes(evidence: Evidence, exchange: Exchange): boolean {
 }
 
 /** Whether a request needs the way to the origin that its PoP lacks. Only an anonymous GET can go through a parent. */
-function isCutOff(evidence: Evidence, exchange: Exchange): boolean {
+export function isCutOff(evidence: Evidence, exchange: Exchange): boolean {
   const { visit, read, file, condition } = exchange;
   return (
     visit.pop === evidence.setup.cutOff &&
