@@ -27,7 +27,8 @@ export async function* linesOf(
     for (let at = buffer.indexOf(NEWLINE); at >= 0; at = buffer.indexOf(NEWLINE, from)) {
       const length = restLength + at - from;
       if (overlong || length > lengthMax) batch.push(undefined);
-      else batch.push(lineOf([...rest, buffer.subarray(from, at)]));
+      else if (restLength === 0) batch.push(lineOf(buffer, from, at));
+      else batch.push(lineOf(Buffer.concat([...rest, buffer.subarray(from, at)])));
       rest = [];
       restLength = 0;
       overlong = false;
@@ -46,27 +47,26 @@ export async function* linesOf(
     if (batch.length > 0) yield batch;
   }
   if (overlong) yield [undefined];
-  else if (restLength > 0) yield [lineOf(rest)];
+  else if (restLength > 0) yield [lineOf(Buffer.concat(rest))];
 }
 
-function lineOf(parts: readonly Buffer[]): string {
-  const [only] = parts;
-  const line = parts.length === 1 && only ? only : Buffer.concat(parts);
-  let end = line.length;
-  while (line[end - 1] === RETURN) end -= 1;
-  return textOf(line, end);
+/** Decodes a line in place, because a view of each would take more memory than most lines. */
+function lineOf(bytes: Buffer, start = 0, end = bytes.length): string {
+  let textEnd = end;
+  while (bytes[textEnd - 1] === RETURN) textEnd -= 1;
+  return textOf(bytes, start, textEnd);
 }
 
 /**
  * Decodes a line as UTF-8, without a byte order mark. In any other encoding, its bytes beyond ASCII are
  * percent-encoded, which keeps the identity of a URL.
  */
-export function textOf(line: Buffer, end = line.length): string {
-  const text = line.toString('utf8', 0, end);
+export function textOf(bytes: Buffer, start = 0, end = bytes.length): string {
+  const text = bytes.toString('utf8', start, end);
   // Any line may have a mark, because files are often concatenated.
   const isMarked = text.startsWith('\ufeff');
-  if (text.includes('\ufffd') && !isUtf8(line))
-    return escapeBytes(line.toString('latin1', isMarked ? 3 : 0, end));
+  if (text.includes('\ufffd') && !isUtf8(bytes.subarray(start, end)))
+    return escapeBytes(bytes.toString('latin1', isMarked ? start + 3 : start, end));
   return isMarked ? text.slice(1) : text;
 }
 
