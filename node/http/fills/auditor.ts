@@ -154,8 +154,9 @@ export class Auditor {
       return metrics.count('audits_total', { signer, verdict: 'refused' });
     // Record no verdict if the origin has removed the file, because there is nothing to compare with.
     if (outcome.kind === 'stored' && outcome.how === 'removed') return;
-    // A head has no body to compare with a file in one piece, which has replaced it.
-    if (original?.variant === variant && original.status === 200 && suspect.status === HEAD_STATUS) return;
+    // A head and a file in one piece cannot be compared, whichever has replaced the other.
+    const statuses = [original?.status, suspect.status];
+    if (original?.variant === variant && statuses.includes(200) && statuses.includes(HEAD_STATUS)) return;
     const verdict = original ? verdictOn(suspect, original) : 'different';
     cluster?.audits?.record(suspect, verdict);
     metrics.count('audits_total', { signer, verdict });
