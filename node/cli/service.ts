@@ -127,10 +127,13 @@ function createUser(undo: Undo[]): void {
 
 /** Waits until the PoP is ready. If it fails, this stops the service, and throws with the end of its log. */
 function restart(): void {
-  const since = `--since=@${Math.floor(Date.now() / 1000)}`;
+  const since = `--since=@${Date.now() / 1000}`;
   // The link of an enabled service may point to a unit that is gone.
   if (succeeds('systemctl', 'restart', UNIT)) return void run('systemctl', 'reenable', UNIT);
   run('systemctl', 'stop', UNIT);
-  const log = run('journalctl', '--identifier=presage', since, '--output=cat', `--lines=${SHOWN_LOG_LINES}`);
-  throw refusal(`the PoP has not started:\n${log.trim()}`, 'Correct that, and repeat the command.');
+  succeeds('journalctl', '--sync');
+  // Beside `--since`, the option `--lines` of some versions keeps the first lines instead of the last.
+  const log = run('journalctl', '--identifier=presage', since, '--output=cat');
+  const end = log.trim().split('\n').slice(-SHOWN_LOG_LINES).join('\n');
+  throw refusal(`the PoP has not started:\n${end}`, 'Correct that, and repeat the command.');
 }
