@@ -119,9 +119,11 @@ function ofTotal(evidence: Evidence, target: Target): Finding | undefined {
   const needed = sum(evidence.exchangesOf(target), (exchange) =>
     neededFor(evidence, exchange, throughParent),
   );
+  // A parent whose request for the head has waited too long for a connection passes the range on. Its child asks again.
+  const secondHead = throughParent > 0 && evidence.setup.originConnections !== undefined ? 32 * KIB : 0;
   const [sent, most] = [
     sum(fetches, ({ bytes }) => bytes),
-    attempts * needed + auditedBytes(evidence, target),
+    attempts * needed + secondHead + auditedBytes(evidence, target),
   ];
   if (sent <= most) return undefined;
   const detail = `${inMib(sent)}, above ${inMib(most)}`;
