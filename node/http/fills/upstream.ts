@@ -138,7 +138,8 @@ export class Upstream {
     if (!suspect) {
       const origin = this.#askOrigin(fill, sent, request.stored);
       const reserve = fill.reserve ?? this.#newerAtPeers(fill, request);
-      const obtained = reserve && !carriesSession(request) ? this.#hedged(origin, request, reserve) : origin;
+      const obtained =
+        reserve && !carriesSession(request) ? this.#hedged(origin, fill, request, reserve) : origin;
       return sent === request ? obtained : { ...(await obtained), sent };
     }
     // Use no parent, because only the origin itself can verify a suspect replica.
@@ -172,7 +173,12 @@ export class Upstream {
    * Takes only a replica that the client can get as it is, because its request must not reach the origin again. A stale
    * one is stored, where `StaleIfErrorPolicy` finds it if the origin fails.
    */
-  #hedged(origin: Promise<Obtained>, request: FillRequest, { isLate, pull }: HedgedPull): Promise<Obtained> {
+  #hedged(
+    origin: Promise<Obtained>,
+    fill: Fill,
+    request: FillRequest,
+    { isLate, pull }: HedgedPull,
+  ): Promise<Obtained> {
     const { index, demand } = this.#context.deps;
     return hedged<Obtained>({
       origin,
@@ -180,6 +186,8 @@ export class Upstream {
       isFailure: (obtained) => obtained.kind !== 'stored' && isFailure(obtained.fetched.response.status),
       discard: (obtained) => obtained.kind !== 'stored' && obtained.fetched.response.body.destroy(),
       reserve: async (signal) => {
+        // The origin has not failed if the request was cancelled because all clients have left.
+        if (fill.waiters.signal.aborted) return undefined;
         const found = await pull(signal).catch(() => undefined);
         if (!found || !index.isTrusted(found.replica)) return undefined;
         const stored = this.#context.stored(found.replica, request.resolved.site);
