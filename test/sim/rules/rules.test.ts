@@ -21,6 +21,8 @@ const FAILED_ONCE = [
   271141,
   // A child states the client's address under a new charter, which its parent has yet to take.
   280804,
+  // A client with an unknown header reads a slice of the guests from a parent, which revalidates its head.
+  283032,
 ];
 const SEEDS = [...USUAL_SEEDS, ...FAILED_ONCE];
 const FEATURES = [

@@ -161,7 +161,12 @@ export const unchangedUnderRules = forEachExchange((exchange, effectiveRules, ev
   if (complaint && !isHiddenByParent) return complaint;
   // The slices of a common file are requested without the headers that Presage does not know.
   const isSlice = 'if-range' in first.request.headers;
-  const removed = isSlice ? undefined : changedPart(first.request, effectiveRules.unreduced);
+  // A parent that is asked for such a slice may first revalidate its head.
+  const isHeadOfSlice =
+    first.shield !== undefined &&
+    effectiveRules.forwarded.headers['x-tenant'] === 'forged' &&
+    ['range', 'if-none-match'].every((name) => name in first.request.headers);
+  const removed = isSlice || isHeadOfSlice ? undefined : changedPart(first.request, effectiveRules.unreduced);
   if (!removed) return undefined;
   const { forwarded } = effectiveRules;
   const { cookie, ...headers } = forwarded.headers;
