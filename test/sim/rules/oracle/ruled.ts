@@ -98,6 +98,10 @@ export const ownUnderRules = forEachExchange((exchange, effectiveRules, evidence
     : whyNotShared(exchange, source, effectiveRules);
 }, 'endedAt');
 
+/** Whether a request lacks the `x-tenant` that the client has sent, and no rule has set. */
+const lacksUnknownHeader = (arrived: Request, wanted: Request): boolean =>
+  wanted.headers['x-tenant'] === 'forged' && arrived.headers['x-tenant'] === undefined;
+
 function whyNotShared(
   { received, startedAt }: Exchange,
   source: Arrival,
@@ -118,11 +122,10 @@ function whyNotShared(
   if ('authorization' in fetched.headers) return 'a client got a response that was fetched with credentials';
   if (received?.headers.has('set-cookie')) return 'a client got a cookie that was not meant for it';
   // An unknown header of the client, unlike one of the rules, need not change a success.
-  const isForged = wanted.headers['x-tenant'] === 'forged' && fetched.headers['x-tenant'] === undefined;
   if (
     fetched.method === 'POST' ||
     fetched.target !== effectiveRules.keyedTarget ||
-    (differs('x-tenant') && !isForged)
+    (differs('x-tenant') && !lacksUnknownHeader(fetched, wanted))
   )
     return 'a client got a response to another request than the rules would send';
   if (effectiveRules.key.headers?.some(differs)) return 'a client got the variant for other headers';
@@ -161,17 +164,17 @@ export const unchangedUnderRules = forEachExchange((exchange, effectiveRules, ev
   if (complaint && !isHiddenByParent) return complaint;
   // The slices of a common file are requested without the headers that Presage does not know.
   const isSlice = 'if-range' in first.request.headers;
-  // A parent that is asked for such a slice may first revalidate its head.
-  const isHeadOfSlice =
-    first.shield !== undefined &&
-    effectiveRules.forwarded.headers['x-tenant'] === 'forged' &&
-    ['range', 'if-none-match'].every((name) => name in first.request.headers);
-  const removed = isSlice || isHeadOfSlice ? undefined : changedPart(first.request, effectiveRules.unreduced);
+  const removed = isSlice ? undefined : changedPart(first.request, effectiveRules.unreduced);
   if (!removed) return undefined;
   const { forwarded } = effectiveRules;
   const { cookie, ...headers } = forwarded.headers;
   const isAttempt = isStripped(first, effectiveRules) && mayBeStripped(first, effectiveRules, evidence);
   const changed = changedPart(first.request, isAttempt ? { ...forwarded, headers } : forwarded);
+  // A parent that is asked for such a slice may first revalidate its head.
+  const isHeadOfSlice =
+    first.shield !== undefined && ['range', 'if-none-match'].every((name) => name in first.request.headers);
+  if (changed === 'x-tenant' && isHeadOfSlice && lacksUnknownHeader(first.request, forwarded))
+    return undefined;
   if (changed) return `the origin did not get the ${changed} that the rules demand`;
   return isKnownUnshareable(exchange, effectiveRules, evidence)
     ? `the origin did not get the client's ${removed}, although the URL is known to be unshareable`
