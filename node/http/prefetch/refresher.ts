@@ -8,6 +8,7 @@ import type { Replica } from '../../../protocol/core/replica.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import { hostName } from '../../../protocol/sites/key.ts';
 import type { EdgeContext } from '../cache/context.ts';
+import { Lookup } from '../cache/lookup.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import type { FillDetails } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
@@ -130,9 +131,12 @@ export class Refresher {
     name: VariantName,
     { isUnread = false, ...how }: Pick<FillDetails, 'beforeStore'> & { readonly isUnread?: boolean } = {},
   ): Promise<Replica | undefined> {
-    const stored = await this.#load(name);
+    const stored = (await this.#load(name)) ?? (await this.#selectedBy(site, name));
     if (isUnread && stored?.readers === 'members')
       throw new PresageError('CONTENT_UNCACHEABLE', 'only clients with sessions have read the response');
+    // The other PoP takes only its own variant, which a fetch would not bring.
+    if (stored?.replica.variant !== name.variant && stored?.fresh(this.#context.deps.demand.now()))
+      return undefined;
     return this.#fill('renewal', site, name, { ...how, stored });
   }
 
@@ -302,6 +306,13 @@ export class Refresher {
     const { index } = this.#context.deps;
     const replica = (await index.load(key16)).find((held) => held.variant === variant);
     return replica && index.validity(replica) !== 'gone' ? this.#context.stored(replica) : undefined;
+  }
+
+  /** Returns the response that a fetch of a variant would replace. PoPs may differ in the names that they add to Vary. */
+  async #selectedBy(site: Site, name: VariantName): Promise<StoredResponse | undefined> {
+    const replicas = await this.#context.deps.index.load(name.key16);
+    const outgoing = repeatedRequest(this.#context, site, name);
+    return outgoing && new Lookup(this.#context).select(outgoing.resolved, outgoing.lines, replicas)?.stored;
   }
 
   async #fill(
