@@ -353,8 +353,10 @@ export class Utility {
     now: number,
     bytesOf = (resource: number) => this.#options.surroundings.sizeOf(resource),
   ): ReplicationOrder[] {
+    // A full store keeps an unused replica only for a while. After a purge, it has room again.
+    const aheadS = Math.min(WARM_AHEAD_S, (kind !== 'purge' && this.retention.stay) || WARM_AHEAD_S);
     const ranked = resources
-      .map((resource) => ({ resource, kind, reporter: 0, chance: this.#chanceSoon(resource, now) }))
+      .map((resource) => ({ resource, kind, reporter: 0, chance: this.#chanceSoon(resource, now, aheadS) }))
       .filter((order) => !this.#refusal(order) && !this.#purges.isPurgedTooOften(order.resource))
       .map((order) => ({ order, utility: this.savedPerByte(order.resource, now) }))
       .sort((a, b) => b.utility - a.utility);
@@ -607,8 +609,8 @@ export class Utility {
     return refusal ? undefined : order;
   }
 
-  #chanceSoon(resource: number, now: number): number {
-    return 1 - Math.exp(-this.expected(resource, now) * WARM_AHEAD_S);
+  #chanceSoon(resource: number, now: number, aheadS = WARM_AHEAD_S): number {
+    return 1 - Math.exp(-this.expected(resource, now) * aheadS);
   }
 
   /** Lets the forecast claim a resource of which the counts know nothing. Returns whether the claim is new. */

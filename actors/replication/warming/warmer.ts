@@ -24,6 +24,7 @@ import type { WarmingDeps } from './warming.ts';
 // `JoinWarming` learns the demand from peers and pulls their replicas, while DNS holds back its clients.
 //
 // - Only resources that are likely to be requested within `WARM_AHEAD_S` are warmed, up to `WARM_SHARE` of the storage.
+//   A full store looks ahead only as long as it keeps an unused replica.
 // - Requests to the origin are paced, and back off while it is overloaded. A new PoP warms only from peers.
 // - A resource that is repeatedly warmed and purged without a use is left until a client requests it.
 

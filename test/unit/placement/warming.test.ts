@@ -68,6 +68,19 @@ describe('A handover', () => {
     visit(utility, 901, [...OTHERS, ...OTHERS]);
     expect(servedBy(utility)).toEqual([...FILES, ...OTHERS].map(key));
   });
+
+  it('copies into a full store only what may be requested before it is evicted', () => {
+    const served = [1 / 60, 1 / 3_600].map((rate, n) => ({ key16: key(n), site: SITE, size: 1_000, rate }));
+    const copiedBy = ({ warming }: ReplicaUtility) =>
+      warming.inherit(served, START).map(({ key16 }) => key16);
+    const [roomy, full] = [
+      createUtility([{ pop: 'other' as PopId }]),
+      createUtility([{ pop: 'other' as PopId }]),
+    ];
+    full.eviction.evicted({ tag: 1, bytes: 1_000, uses: 1, idleMs: 120_000 }, START);
+    expect(copiedBy(roomy)).toEqual([key(0), key(1)]);
+    expect(copiedBy(full)).toEqual([key(0)]);
+  });
 });
 
 describe('Warming after a purge', () => {
