@@ -23,6 +23,8 @@ const FAILED_ONCE = [
   280804,
   // A client with an unknown header reads a slice of the guests from a parent, which revalidates its head.
   283032,
+  // The private page of one session teaches a PoP nothing about a session with an unknown header.
+  284219,
 ];
 const SEEDS = [...USUAL_SEEDS, ...FAILED_ONCE];
 const FEATURES = [

@@ -3,7 +3,7 @@ import { type Edition, REWRITTEN_PREFIX } from '../editions.ts';
 import type { Arrival, Exchange, History, Request } from '../history.ts';
 import { EffectiveRules } from './effective-rules.ts';
 import { type Evidence, isSharedDespiteCookies, type Rule, TRAVEL_MS } from './evidence.ts';
-import { hasSession, narrowed } from './http.ts';
+import { hasSession, narrowed, unknownHeadersOf } from './http.ts';
 import { forbiddenShields, mayMeetPurge, repeatedRequests } from './once.ts';
 
 /** Time for which a request that Presage makes up may follow the rules under which it was planned, virtual ms. */
@@ -194,9 +194,10 @@ function isKnownUnshareable(exchange: Exchange, effectiveRules: EffectiveRules, 
       editionAt(history, pop, one.startedAt - TRAVEL_MS) === edition &&
       !earlier.isBypassed &&
       earlier.keyedTarget === effectiveRules.keyedTarget &&
-      // A range says nothing about its file, and the response to a session nothing about other clients.
+      // A range says nothing about its file, and the response to a session nothing about other kinds of clients.
       one.received?.status !== 206 &&
-      (!hasSession(one.request) || hasSession(exchange.request)) &&
+      (!hasSession(one.request) ||
+        (hasSession(exchange.request) && unknownHeadersOf(exchange.request).length === 0)) &&
       evidence.arrivalsOf(one).every(({ request }) => !changedPart(request, earlier.forwarded))
     );
   });
