@@ -87,6 +87,12 @@ export interface EpochRecord {
   readonly tookMs: number;
 }
 
+/** What a plan adds to the record of its epoch. */
+interface EpochOutcome extends Pick<EpochRecord, 'epoch' | 'decision' | 'placements' | 'tookMs'> {
+  readonly basis: PlanSummary['basis'];
+  readonly planHash: string;
+}
+
 /** Metadata of the active plan. */
 export interface PlanState extends Pick<PlanSummary, 'basis' | 'height' | 'hash' | 'charterDiffers'> {
   readonly epoch: number;
@@ -164,6 +170,10 @@ class Forecaster implements Behavior<Message> {
   /** The measurements since the last epoch. */
   readonly #traffic: (readonly Flow[])[] = [];
   #planning = false;
+  /** The epoch to which a new plan belongs: the last one that has ended and is not skipped. */
+  #epoch = 0;
+  /** The newest plan. A faster PoP can bring about the decision before this one has forecast and recorded the epoch. */
+  #outcome: EpochOutcome | undefined;
   #forecastMs = 0;
   #planned: PlanState;
   #counts = noCounts();
@@ -209,6 +219,7 @@ class Forecaster implements Behavior<Message> {
         this.#traffic.push(message.flows);
         return;
       case 'closed':
+        if (!this.#planning) this.#epoch = message.epoch;
         this.#closedAt.set(message.epoch, this.#context.clock.monotonic());
         this.#context.schedule(graceMs(this.#deps.epochMs), { type: 'plan', epoch: message.epoch });
         return;
@@ -313,6 +324,7 @@ class Forecaster implements Behavior<Message> {
   #beginEpoch(epoch: number): void {
     if (this.#planning) return;
     this.#planning = true;
+    this.#epoch = epoch;
     const now = Math.floor(this.#deps.demand.now());
     this.#context.pipe(this.#forecast(now), (tookMs) => {
       this.#forecastMs = tookMs;
@@ -330,7 +342,6 @@ class Forecaster implements Behavior<Message> {
     return this.#planner.prepare({
       traffic: measured.length > 0 ? mean : undefined,
       shares: this.#deps.shares(),
-      epoch,
       now,
       at: Math.floor(this.#context.clock.now()),
       members: members(),
@@ -343,6 +354,7 @@ class Forecaster implements Behavior<Message> {
   #finishEpoch(epoch: number, now: number, prepared: EpochForecast): void {
     this.#record(epoch, now, prepared);
     if (prepared.plan) this.#activate(prepared.plan, undefined);
+    else this.#completeRecord();
     this.#deps.ready();
     this.#context.pipe(this.#archive.save(this.#planner), () => {
       this.#planning = false;
@@ -406,18 +418,23 @@ class Forecaster implements Behavior<Message> {
     const { basis, height, hash, forecasts, charterDiffers } = plan;
     const { metrics, clock } = this.#context;
     const madeAt = Math.floor(this.#deps.demand.now());
-    const at = this.#epochs.findLastIndex((one) => one.epoch === plan.epoch);
-    const known = this.#epochs[at];
-    const epoch = plan.epoch ?? this.#epochs.at(-1)?.epoch ?? 0;
+    const epoch = this.#epoch;
     this.#planned = { epoch, madeAt, basis, height, hash, charterDiffers };
     this.#deps.planned(plan, epoch);
     metrics.gauge('plan_placements', forecasts.length);
-    if (known?.basis !== 'undecided') return;
     const tookMs = clock.monotonic() - (this.#closedAt.get(epoch) ?? clock.monotonic());
-    metrics.observe('epoch_seconds', tookMs / 1000);
-    const record = { ...known, basis, decision, planHash: hash, placements: forecasts.length, tookMs };
-    this.#epochs[at] = record;
-    const { decision: _, ...data } = record;
-    this.#deps.events.emit('epoch', { ...data, height, wanted: 0 });
+    this.#outcome = { epoch, basis, decision, planHash: hash, placements: forecasts.length, tookMs };
+    this.#completeRecord();
+  }
+
+  /** Adds the plan to the record of its epoch, once both exist. */
+  #completeRecord(): void {
+    const [known, outcome] = [this.#epochs.at(-1), this.#outcome];
+    if (known?.basis !== 'undecided' || known.epoch !== outcome?.epoch) return;
+    const record = { ...known, ...outcome };
+    this.#epochs[this.#epochs.length - 1] = record;
+    this.#context.metrics.observe('epoch_seconds', record.tookMs / 1000);
+    const { decision, ...data } = record;
+    this.#deps.events.emit('epoch', { ...data, height: decision?.height ?? 0, wanted: 0 });
   }
 }

@@ -22,7 +22,6 @@ export interface PlannerMember {
 
 /** The end of a window. */
 export interface EpochInput {
-  readonly epoch: number;
   /** Demand time, Unix ms. */
   readonly now: number;
   /** Real time, Unix ms. */
@@ -42,8 +41,6 @@ export interface EpochInput {
 export interface PlanSummary {
   /** `own` if there is no decision from which to plan. */
   readonly basis: 'agreed' | 'own';
-  /** The epoch of this PoP's proposal for the height; undefined if it proposed nothing. */
-  readonly epoch: number | undefined;
   /** Height of the decision, 0 for none. */
   readonly height: number;
   readonly hash: string;

@@ -9,8 +9,6 @@ import {
   Participant,
 } from '../../protocol/consensus/decision/participant.ts';
 import { Plan, popsOf } from '../../protocol/consensus/decision/plan.ts';
-import type { DecidedState } from '../../protocol/consensus/decision/state.ts';
-import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import { isInFuture } from '../../protocol/core/clock-steps.ts';
 import type { Key16, PopId, RegionId } from '../../protocol/core/ids.ts';
 import { sizeOfClass } from '../../protocol/core/math/size-class.ts';
@@ -75,10 +73,7 @@ export interface PlannerSeams {
   /** Lets the thread answer other calls. Resolves when they are done. */
   readonly yieldTurn?: () => Promise<void>;
   /** Takes part in consensus. `view` returns the current forecast of this PoP, if it has one. */
-  readonly participate?: (
-    setup: ConsensusSetup,
-    view: (state: DecidedState) => LocalForecast | undefined,
-  ) => Participant;
+  readonly participate?: (setup: ConsensusSetup, view: () => LocalForecast | undefined) => Participant;
 }
 
 /** Number of series that are forecast between other calls. They take 4 ms, or 50 ms when a new hour has begun. */
@@ -87,8 +82,6 @@ const BATCH = 64;
 const RESOURCE_BYTES = 1_200;
 /** How long the last decision is used if there is no new one, real ms. */
 const DECISION_KEPT_MS = 600_000;
-/** Number of recent proposals whose epochs are kept. */
-const PROPOSALS_KEPT = 8;
 
 /** Turns the demand summaries of all PoPs into forecasts, proposals and plans. */
 export class Planner {
@@ -112,8 +105,6 @@ export class Planner {
   #forecasts: readonly RegionForecast[] = [];
   readonly #progress = { pending: 0, done: 0 };
   #epoch: EpochInput | undefined;
-  /** By height, the epoch in which this PoP proposed. */
-  #proposedIn = new BoundedMap<number, number>(PROPOSALS_KEPT);
   /** Real time of the newest decision. */
   #decidedAt = 0;
   #plan: Plan;
@@ -293,8 +284,7 @@ export class Planner {
 
   /** Starts to take part in consensus, also when its actor restarts or a generation begins. */
   join(setup: ConsensusSetup): void {
-    this.#proposedIn = new BoundedMap(PROPOSALS_KEPT);
-    const view = (state: DecidedState) => this.#localForecast(state.height + 1);
+    const view = () => this.#localForecast();
     this.#participant =
       this.#seams.participate?.(setup, view) ?? new Participant(this.#options.self, setup, view);
   }
@@ -319,8 +309,7 @@ export class Planner {
     const { state } = participant;
     this.#plan = new Plan(state.vector, popsOf(state), this.#charter, this.#epoch?.shares);
     const charterDiffers = state.charter.version > 0 && state.charter.hash !== this.#charterHash;
-    const epoch = this.#proposedIn.get(state.height);
-    return this.#summary({ basis: 'agreed', epoch, height: state.height, charterDiffers });
+    return this.#summary({ basis: 'agreed', height: state.height, charterDiffers });
   }
 
   status(): PlannerStatus {
@@ -446,7 +435,7 @@ export class Planner {
     );
   }
 
-  #planLocally({ epoch, now, members }: EpochInput): PlanSummary {
+  #planLocally({ now, members }: EpochInput): PlanSummary {
     // A partitioned PoP plans only for the clients of its own region.
     const isOwn = (region: RegionId) => !this.#participant || region === this.#options.region;
     const resources = this.#proposed().map(({ regions, ...resource }) => ({
@@ -456,10 +445,10 @@ export class Planner {
         .map(({ region, mean }) => ({ region, expected: mean })),
     }));
     this.#plan = new Plan(resources, this.#reports.pops(members, now), this.#charter, this.#epoch?.shares);
-    return this.#summary({ basis: 'own', epoch, height: 0, charterDiffers: false });
+    return this.#summary({ basis: 'own', height: 0, charterDiffers: false });
   }
 
-  #summary(how: Pick<PlanSummary, 'basis' | 'epoch' | 'height' | 'charterDiffers'>): PlanSummary {
+  #summary(how: Pick<PlanSummary, 'basis' | 'height' | 'charterDiffers'>): PlanSummary {
     const plan = this.#plan;
     const horizonS = this.#charter.horizonMs / 1_000;
     const { self } = this.#options;
@@ -491,12 +480,11 @@ export class Planner {
   }
 
   /** The forecast for this PoP's proposal. Undefined before the end of the first epoch. */
-  #localForecast(height: number): LocalForecast | undefined {
+  #localForecast(): LocalForecast | undefined {
     const input = this.#epoch;
     if (!input) return undefined;
-    const { at, window, windowMs, epoch } = input;
+    const { at, window, windowMs } = input;
     const { storageFreeMiB: _, ...cap } = input.capacities;
-    this.#proposedIn.set(height, epoch);
     return {
       at,
       window,

@@ -71,7 +71,9 @@ describe('A cluster with default settings', () => {
   });
 
   it('agrees on one decision that has the proposals of all PoPs', async () => {
-    const decided = async () => (await epochsOf(first)).find(({ included }) => included === 3);
+    // The first decision can follow a plan that a PoP has made by itself, and its epoch then shows that plan.
+    const decided = async () =>
+      (await epochsOf(first)).find(({ height, included }) => Number(height) > 1 && included === 3);
     await until('a decision includes every PoP', async () => !!(await decided()), SIX_EPOCHS_MS);
     const { height, decision } = (await decided())!;
     for (const pop of [second, third])

@@ -32,8 +32,8 @@ class SimulatedPlanner {
     this.#tamperings = tamperings;
     this.#planner = new Planner(options, {
       participate: (setup, view) => {
-        const tampered = (state: DecidedState) => {
-          const honest = view(state);
+        const tampered = () => {
+          const honest = view();
           return honest && tamperings.view ? tamperings.view(honest) : honest;
         };
         this.#participant = new Participant(options.self, setup, tampered, seams);

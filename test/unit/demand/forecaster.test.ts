@@ -6,9 +6,11 @@ import {
 } from '../../../actors/forecasts/forecaster.ts';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
 import type { AccuracyTally } from '../../../forecasting/demand/accuracy.ts';
+import type { EpochInput } from '../../../forecasting/planner/messages.ts';
 import { Planner } from '../../../forecasting/planner/planner.ts';
 import { previewCharter, standaloneNetwork } from '../../../node/cluster/standalone.ts';
 import { loadConfig } from '../../../node/config/config.ts';
+import type { Decision } from '../../../protocol/consensus/decision/decision.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import type { Table } from '../../../protocol/core/ports/database.ts';
 import type { Summary } from '../../../protocol/demand/summary.ts';
@@ -72,6 +74,7 @@ async function forecaster(options: {
   history?: Table<readonly unknown[]>;
   learned?: Table<unknown>;
   accuracy?: Table<AccuracyTally>;
+  Planner?: typeof Planner;
 }) {
   const clock = new StepClock();
   const planned: number[] = [];
@@ -98,7 +101,7 @@ async function forecaster(options: {
           historyBytes: 64 << 20,
         };
         return {
-          remote: inProcess(new Planner(planner, options)),
+          remote: inProcess(new (options.Planner ?? Planner)(planner, options)),
           died: new Promise<never>(() => undefined),
           terminate: async () => undefined,
         };
@@ -142,6 +145,48 @@ describe('Forecaster', () => {
     expect(records.at(-1)?.forecasts).toBe(1);
     expect(resources).toBe(1);
     expect(forecastAccuracy[0]?.samples).toBeGreaterThan(0);
+  });
+
+  it('lists each decision with its epoch, also if a faster PoP has brought it about before the forecasts', async () => {
+    let height = 0;
+    class Member extends Planner {
+      override prepare(input: EpochInput) {
+        return { ...super.prepare(input), plan: undefined };
+      }
+      override planAgreed() {
+        return {
+          basis: 'agreed' as const,
+          height,
+          hash: '',
+          forecasts: [],
+          totals: [],
+          charterDiffers: false,
+        };
+      }
+    }
+    const { actor, clock, status } = await forecaster({ Planner: Member });
+    const decide = async (afterMs: number) => {
+      await clock.advance(afterMs);
+      height += 1;
+      actor.tell({ type: 'decided', decision: { height, roster: [self] } as unknown as Decision });
+      await settled();
+    };
+    // The forecasts begin 2 s after the end of the window.
+    const delays = [2_100, 1_900, 1_900, 2_100, 1_900];
+    for (const [at, delayMs] of delays.entries()) {
+      actor.tell({ type: 'closed', epoch: at + 1 });
+      await settled();
+      await decide(delayMs);
+      await clock.advance(EPOCH_MS - delayMs);
+    }
+    // An extra decision, as on a PoP that leaves, takes no epoch from the next one.
+    await decide(0);
+    actor.tell({ type: 'closed', epoch: 6 });
+    await settled();
+    await decide(2_100);
+    const { epochs } = await status();
+    expect(epochs.map(({ decision }) => decision?.height)).toEqual([1, 2, 3, 4, 5, 7]);
+    expect(epochs.map(({ tookMs }) => tookMs)).toEqual([...delays, 2_100]);
   });
 
   it('stays responsive and skips epochs while a forecast is in progress', async () => {

@@ -80,7 +80,6 @@ class Driver {
       this.planner.addSummary(summary);
     }
     return this.planner.prepare({
-      epoch: this.#sequence,
       now: this.now,
       at: this.now,
       window: this.now,
