@@ -12,12 +12,14 @@ const FAULT_SEEDS = [
   100_333, 101_210, 101_773, 130_452, 131_469, 140_579, 151_318, 180_438, 180_515, 190_557, 196_164, 197_948,
   199_522, 203_312, 213_590, 215_543, 216_536,
 ];
+/** An oracle has objected to each, although the manual allows what happened. */
+const ALLOWED_SEEDS = [220_460, 221_142];
 /** They reach the other marks. After a change of `draw/`, choose them again by what `npm run sim` reports. */
 const MARK_SEEDS = [342, 371, 372, 379, 385, 388, 390, 398, 408, 962, 1_172];
 
 it('no oracle objects to the pinned seeds, which reach every way of a body and every wait', async () => {
   const missed = new Set(Object.keys(MARKS));
-  for (const seed of [...FAULT_SEEDS, ...MARK_SEEDS]) {
+  for (const seed of [...FAULT_SEEDS, ...ALLOWED_SEEDS, ...MARK_SEEDS]) {
     const history = await simulate(drawPlot(seed));
     const violations = judge(history).map(({ what }) => what);
     expect(violations, `npm run sim -- --world crowds --seeds 1 --from ${seed}`).toEqual([]);

@@ -114,11 +114,18 @@ function competes(evidence: Evidence, exchange: Exchange): boolean {
     evidence.isSliced(file) && evidence.exchangesOf(exchange).every((one) => evidence.isAnonymous(one));
   const lingerMsOf = ({ ending }: Exchange) =>
     ending === 'left' && evidence.setup.pops > 1 ? ABANDONED_MS : 0;
+  const isNewVersionAtParent = (fetch: Fetch) =>
+    fetch.pop !== exchange.visit.pop &&
+    fetch.headers['x-forwarded-for'] === address &&
+    fetch.headers['if-range'] !== undefined &&
+    fetch.status === 200 &&
+    overlap(fetch, exchange);
   return (
     !isPlain ||
-    // After a purge, a PoP goes directly, and does not wait for the end of its parent's response.
+    // After a purge or a change, a PoP goes directly, and does not wait for the end of its parent's response.
     (evidence.setup.pops > 1 &&
       evidence.during(exchange, ['purge', 'write']).some((event) => event.path === path)) ||
+    evidence.fetchesOf(exchange).some(isNewVersionAtParent) ||
     evidence.history.exchanges.some(
       (other) =>
         other !== exchange &&

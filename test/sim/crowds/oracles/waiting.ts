@@ -1,4 +1,4 @@
-import { cacheStatusOf, type Exchange, overlap } from '../history.ts';
+import { cacheStatusOf, type Exchange, type Fetch, overlap } from '../history.ts';
 import { MIB, PAGES } from '../plot.ts';
 import { about, type Evidence, type Finding, inSeconds, sum } from './evidence.ts';
 
@@ -67,7 +67,12 @@ function weightOf({ setup }: Evidence, { visit, progress }: Exchange, page: Exch
 /** Returns how long other fetches may keep all connections to the origin. Only a download in slices can give way. */
 function connectionMs(evidence: Evidence, exchange: Exchange, connections: number): number {
   const { thinkMs, originMs, originBytesPerMs, cutOff } = evidence.setup;
-  const fetches = evidence.history.fetches.filter((fetch) => overlap(fetch, exchange));
+  // A download can pause with its last slice in the socket, when the origin has sent all.
+  const mayPauseAtEnd = ({ file, bytes, length }: Fetch) =>
+    evidence.isSliced(file) && length > MIB && bytes === length;
+  const fetches = evidence.history.fetches
+    .map((fetch) => (mayPauseAtEnd(fetch) ? { ...fetch, end: fetch.end + PAUSE_MS } : fetch))
+    .filter((fetch) => overlap(fetch, exchange));
   const busyMs = sum(fetches, (fetch) => {
     const { file, person, headers, fault, bytes, start, end } = fetch;
     const isPassed = person !== 'guest' || headers.cookie !== undefined || headers['x-device'] !== undefined;
