@@ -49,6 +49,8 @@ export interface Fetch extends Period, Target {
   offset: number;
   length: number;
   bytes: number;
+  /** Time in which its body was read without a pause. */
+  flowingMs: number;
   /** Why the origin has failed it. `crowded` is a client with too many responses, and `timeout` a PoP that stopped reading. */
   fault?: 'break' | 'stall' | 'outage' | 'crowded' | 'timeout';
 }

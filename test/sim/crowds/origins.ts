@@ -4,6 +4,9 @@ import { bytesAt, type Edition, editionAt, PREVIEW_BYTES, type Target } from './
 import { type Event, type Fetch, type History, revisionsOf } from './history.ts';
 import { type Action, type Change, type Person, pathOf, SERVERS, type ServerName } from './plot.ts';
 
+/** Time without a byte from which a PoP must have taken a response for paused, ms. It does so after 2 s. */
+const PAUSED_MS = 2_500;
+
 /** Time without progress after which a server gives up a response, as `send_timeout` of nginx, ms. */
 const SEND_TIMEOUT_MS = 60_000;
 
@@ -78,6 +81,7 @@ export class Origins {
       offset: 0,
       length: 0,
       bytes: 0,
+      flowingMs: 0,
     };
     fetches.push(fetch);
     await pause(this.#clock, plot.setup.thinkMs);
@@ -89,12 +93,15 @@ export class Origins {
     const fault = this.#faultOf(fetch);
     fetch.status = reply.status;
     this.#open.add(fetch);
+    let sentAt = this.now;
     return {
       ...reply,
       headers: { ...reply.headers, date: this.#dateOf(this.now) },
       fault: fault && { at: fault.at, kind: fault.event.action.type === 'break' ? 'reset' : 'stall' },
       sent: (bytes) => {
         fetch.bytes += bytes;
+        if (this.now - sentAt < PAUSED_MS) fetch.flowingMs += this.now - sentAt;
+        sentAt = this.now;
         if (fetch.bytes === fault?.at) this.#fire(fault.event, fetch);
       },
       ended: (outcome) => {

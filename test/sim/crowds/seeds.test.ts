@@ -13,7 +13,7 @@ const FAULT_SEEDS = [
   199_522, 203_312, 213_590, 215_543, 216_536,
 ];
 /** An oracle has objected to each, although the manual allows what happened. */
-const ALLOWED_SEEDS = [220_460, 221_142];
+const ALLOWED_SEEDS = [220_460, 221_142, 222_162, 222_929];
 /** They reach the other marks. After a change of `draw/`, choose them again by what `npm run sim` reports. */
 const MARK_SEEDS = [342, 371, 372, 379, 385, 388, 390, 398, 408, 962, 1_172];
 

@@ -114,18 +114,18 @@ function competes(evidence: Evidence, exchange: Exchange): boolean {
     evidence.isSliced(file) && evidence.exchangesOf(exchange).every((one) => evidence.isAnonymous(one));
   const lingerMsOf = ({ ending }: Exchange) =>
     ending === 'left' && evidence.setup.pops > 1 ? ABANDONED_MS : 0;
-  const isNewVersionAtParent = (fetch: Fetch) =>
+  const isAtParent = (fetch: Fetch) =>
     fetch.pop !== exchange.visit.pop &&
     fetch.headers['x-forwarded-for'] === address &&
-    fetch.headers['if-range'] !== undefined &&
-    fetch.status === 200 &&
+    fetch.status < 300 &&
     overlap(fetch, exchange);
+  const hasChanged = evidence
+    .during({ start: 0, end: exchange.end }, ['purge', 'write', 'change'])
+    .some((event) => event.path === path);
   return (
     !isPlain ||
-    // After a purge or a change, a PoP goes directly, and does not wait for the end of its parent's response.
-    (evidence.setup.pops > 1 &&
-      evidence.during(exchange, ['purge', 'write']).some((event) => event.path === path)) ||
-    evidence.fetchesOf(exchange).some(isNewVersionAtParent) ||
+    // After a purge or a change, a PoP may go directly, and does not wait for the end of its parent's response.
+    (hasChanged && evidence.fetchesOf(exchange).some(isAtParent)) ||
     evidence.history.exchanges.some(
       (other) =>
         other !== exchange &&

@@ -66,7 +66,7 @@ function weightOf({ setup }: Evidence, { visit, progress }: Exchange, page: Exch
 
 /** Returns how long other fetches may keep all connections to the origin. Only a download in slices can give way. */
 function connectionMs(evidence: Evidence, exchange: Exchange, connections: number): number {
-  const { thinkMs, originMs, originBytesPerMs, cutOff } = evidence.setup;
+  const { thinkMs, originMs, cutOff } = evidence.setup;
   // A download can pause with its last slice in the socket, when the origin has sent all.
   const mayPauseAtEnd = ({ file, bytes, length }: Fetch) =>
     evidence.isSliced(file) && length > MIB && bytes === length;
@@ -74,16 +74,13 @@ function connectionMs(evidence: Evidence, exchange: Exchange, connections: numbe
     .map((fetch) => (mayPauseAtEnd(fetch) ? { ...fetch, end: fetch.end + PAUSE_MS } : fetch))
     .filter((fetch) => overlap(fetch, exchange));
   const busyMs = sum(fetches, (fetch) => {
-    const { file, person, headers, fault, bytes, start, end } = fetch;
+    const { file, person, headers, fault, flowingMs, start, end } = fetch;
     const isPassed = person !== 'guest' || headers.cookie !== undefined || headers['x-device'] !== undefined;
     const waitMs = Math.min(end, exchange.end) - Math.max(start, exchange.start);
     // An origin times out because the PoP has not read, so that excuses nothing.
     const isHealthy = (fault ?? 'timeout') === 'timeout' && !evidence.lacks(fetch, 'memory', 'spare memory');
     const givesWay = evidence.isSliced(file) && !isPassed && isHealthy;
-    return (
-      4 * Math.max(...originMs) +
-      (givesWay ? Math.min(waitMs, thinkMs + bytes / originBytesPerMs + PAUSE_MS) : waitMs)
-    );
+    return 4 * Math.max(...originMs) + (givesWay ? Math.min(waitMs, thinkMs + flowingMs + PAUSE_MS) : waitMs);
   });
   // A passed response keeps its connection until its client has read it, even if the origin has sent all.
   const passedMs = sum(evidence.history.exchanges, (other) =>
