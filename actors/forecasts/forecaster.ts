@@ -87,7 +87,7 @@ export interface EpochRecord {
   readonly tookMs: number;
 }
 
-/** What a plan adds to the record of its epoch. */
+/** The fields of an `EpochRecord` that come from a plan, and the epoch to which they belong. */
 interface EpochOutcome extends Pick<EpochRecord, 'epoch' | 'decision' | 'placements' | 'tookMs'> {
   readonly basis: PlanSummary['basis'];
   readonly planHash: string;
@@ -172,7 +172,7 @@ class Forecaster implements Behavior<Message> {
   #planning = false;
   /** The epoch to which a new plan belongs: the last one that has ended and is not skipped. */
   #epoch = 0;
-  /** The newest plan. A faster PoP can bring about the decision before this one has forecast and recorded the epoch. */
+  /** From the newest plan. It is kept because the cluster can decide before this PoP has recorded the epoch. */
   #outcome: EpochOutcome | undefined;
   #forecastMs = 0;
   #planned: PlanState;

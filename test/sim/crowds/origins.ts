@@ -4,7 +4,7 @@ import { bytesAt, type Edition, editionAt, PREVIEW_BYTES, type Target } from './
 import { type Event, type Fetch, type History, revisionsOf } from './history.ts';
 import { type Action, type Change, type Person, pathOf, SERVERS, type ServerName } from './plot.ts';
 
-/** Time without a byte from which a PoP must have taken a response for paused, ms. It does so after 2 s. */
+/** A gap in a body of this length is a pause, ms. A PoP notices one after 2 s. */
 const PAUSED_MS = 2_500;
 
 /** Time without progress after which a server gives up a response, as `send_timeout` of nginx, ms. */
