@@ -15,14 +15,18 @@ export async function launchChromium(stage: Stage, rule = 'EXCLUDE 127.2.*'): Pr
 export const openChromium = async (stage: Stage, host: string, visitor: Relay): Promise<Page> =>
   newPage(await launchChromium(stage, `MAP ${host} ${visitor.host}`), `http://${host}`);
 
+/**
+ * For a page without an icon, Chromium requests `/favicon.ico` when it is idle, so some visits would have one request
+ * more than others. Blocking that URL is not enough: a request that coincides with a navigation gets through.
+ */
+const DECLARE_EMPTY_ICON = `addEventListener('DOMContentLoaded', () =>
+  document.head?.insertAdjacentHTML('beforeend', '<link rel="icon" href="data:,">'))`;
+
 /** Opens a page with cookies, a cache and connections of its own. */
 export async function newPage(browser: Browser, baseURL: string): Promise<Page> {
   const page = await browser.newPage({ baseURL });
   page.setDefaultTimeout(90_000);
-  // Chromium requests the icon of a page when it is idle, so some visits would have one request more than others.
-  const protocol = await page.context().newCDPSession(page);
-  await protocol.send('Network.enable');
-  await protocol.send('Network.setBlockedURLs', { urls: ['*/favicon.ico'] });
+  await page.addInitScript(DECLARE_EMPTY_ICON);
   return page;
 }
 
