@@ -4,7 +4,7 @@ import { cookieNamesIn } from '../../../node/http/admission/lane.ts';
 import { LEAST_URGENT, readPriority } from '../../../node/http/http2/priorities.ts';
 import { unpackClientHeaders } from '../../../node/http/semantics/client-headers.ts';
 import { loopField, ownEntryPattern } from '../../../node/http/semantics/loops.ts';
-import { parseRanges, RANGES_MAX } from '../../../node/http/semantics/ranges.ts';
+import { RANGES_MAX } from '../../../node/http/semantics/ranges.ts';
 import { SHOWN_URL_MAX, shownUrl } from '../../../protocol/admin/monitoring/shown-url.ts';
 import { type Rule, rulesSchema } from '../../../protocol/cluster/charter/rule.ts';
 import { withVariables } from '../../../protocol/cluster/charter/variables.ts';
@@ -15,6 +15,7 @@ import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
 import { originalHost, overflowName } from '../../../protocol/sites/overflow-names.ts';
 import { mayExpire } from '../../../protocol/sites/url-tokens.ts';
 import { bytesOf, mustHold, type Target, textOf } from '../target.ts';
+import { checkedRanges } from './ranges.ts';
 
 const target = (name: string, seeds: string[], run: (text: string) => unknown): Target => ({
   name,
@@ -87,14 +88,8 @@ export const headerTargets: readonly Target[] = [
   }),
   target(
     'many-ranges',
-    [`bytes=${Array.from({ length: RANGES_MAX }, (_, at) => `${at}000-${at}099`)}`],
-    (text) => {
-      const ranges = parseRanges(text, 200_000) ?? [];
-      const areApart = ranges.every(
-        ({ start, end }, at) => start < end && end <= (ranges[at + 1]?.start ?? 200_000),
-      );
-      mustHold(areApart && ranges.length <= RANGES_MAX, 'ranges overlap, or exceed a limit');
-    },
+    [`bytes=${Array.from({ length: RANGES_MAX }, (_, at) => `${at}000-${at}099`)}`, 'bytes=500-599,0-99'],
+    (text) => void checkedRanges(text, 200_000),
   ),
   target('priority', ['u=1, i', 'i=?0, u=7;a, b=(1 "c")'], (text) => {
     const { urgency } = readPriority(text);

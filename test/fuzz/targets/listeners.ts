@@ -10,7 +10,6 @@ import { parseDate } from '../../../node/http/semantics/date.ts';
 import { Directives } from '../../../node/http/semantics/directives.ts';
 import { endToEnd, type Fields, trailingFields } from '../../../node/http/semantics/fields.ts';
 import { initialAge } from '../../../node/http/semantics/freshness.ts';
-import { parseRanges } from '../../../node/http/semantics/ranges.ts';
 import {
   evaluate,
   freshenedFields,
@@ -27,6 +26,7 @@ import { createWorld, query, subnet } from '../../unit/dns/world.ts';
 import { deliver } from '../cluster.ts';
 import { serve } from '../serve.ts';
 import { bytesOf, mustHold, type Shape, type Target, textOf } from '../target.ts';
+import { checkedRanges } from './ranges.ts';
 
 const NOW = 1_800_000_000_000;
 const text: Shape = 'text';
@@ -96,12 +96,7 @@ async function requestRead(input: Uint8Array): Promise<string> {
   evaluate(conditions, 200, stored, NOW);
   ifRangeMatches(conditions.ifRange, stored, NOW);
   for (const name of ['max-age', 'max-stale', 'min-fresh']) directives.seconds(name);
-  const ranges = parseRanges(request.range ?? '', 1_000);
-  let last = -1;
-  for (const { start: from, end } of ranges ?? []) {
-    mustHold(from < end && end <= 1_000 && from > last, 'ranges overlap or exceed the body');
-    last = end;
-  }
+  const ranges = checkedRanges(request.range ?? '', 1_000);
   variantOf(['accept-encoding', 'accept-language', 'cookie'], request.lines);
   const claim = signatureClaim(request.target);
   if (typeof claim === 'object') checkSignature(claim, keys, host, target.path, NOW / 1000);
