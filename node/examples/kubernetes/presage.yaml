@@ -34,7 +34,7 @@ spec:
       # `presage keys replace` or `recover` has made a new token.
       initContainers:
         - name: join
-          image: &image registry.example.net/presage:0.8.0
+          image: &image registry.example.net/presage:0.9.0
           command: [sh, -ec, 'presage join - --force < "/tokens/$NAME"']
           env:
             - name: NAME

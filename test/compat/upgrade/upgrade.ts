@@ -14,7 +14,7 @@ import { rollingUpgrade } from './rolling.ts';
 /** The first release that works in one cluster with later ones. */
 const FIRST_COMPATIBLE = 'a4e6b54';
 /** The whole hash, because a shallow clone can fetch a commit only by that. */
-const LATEST = '2875b4e3e94901a2db3b3d51964cbf4d27c272bc';
+const LATEST = '8201971157cacc6d66ec15bca93e074b80821e8b';
 const USAGE = `Usage: npm run test:upgrade -- [COMMIT] [--short]
 
 Upgrades five PoPs from COMMIT [${LATEST.slice(0, 8)}] to this checkout, one at a time, under load with purges, and checks
