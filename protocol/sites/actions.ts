@@ -23,18 +23,24 @@ export type Action =
 
 /** Returns the action for a request, or undefined if the cache handles it. `respond` goes before `bypass`. */
 export function actionOf(effectiveRules: EffectiveRules, request: RuledRequest): Action | undefined {
-  const { responders, bypassers, overruledBy } = effectiveRules;
+  const { rivals, bypassers, overruledBy } = effectiveRules;
   // A preflight has passed no check of access, and a browser accepts only a success for it.
   if (effectiveRules.settings.cors && isPreflight(request))
     return { kind: 'respond', rule: { ...deciderOf(effectiveRules, 'cors')!, settings: {} }, status: 204 };
-  const responder = firstHolding(responders, request);
-  const status = responder?.settings.respond;
-  if (responder && status) return { kind: 'respond', rule: responder, status };
+  let response = responseOf(effectiveRules, request);
+  for (const rival of rivals) response ??= responseOf(rival, request);
+  if (response) return response;
   const bypasser = firstHolding(bypassers, request);
   if (bypasser?.settings.bypass) return { kind: 'bypass', rule: bypasser };
   if (overruledBy && sendsCredentials(effectiveRules, request))
     return { kind: 'bypass', rule: overruledBy, isForCredentials: true };
   return undefined;
+}
+
+function responseOf({ responders }: EffectiveRules, request: RuledRequest): Action | undefined {
+  const rule = firstHolding(responders, request);
+  const status = rule?.settings.respond;
+  return rule && status ? { kind: 'respond', rule, status } : undefined;
 }
 
 /** The rule that decides a limit for a request, and its value. */
@@ -46,7 +52,17 @@ export interface Limiter<Name extends LimitName = LimitName> {
 export type Limiters = { readonly [Name in LimitName]?: Limiter<Name> | undefined };
 
 /** Returns the limits for a request, if it has any. They apply unless a rule responds. */
-export function limitersOf({ limiters }: EffectiveRules, request: RuledRequest): Limiters | undefined {
+export function limitersOf(effectiveRules: EffectiveRules, request: RuledRequest): Limiters | undefined {
+  let limiters = ownLimitersOf(effectiveRules, request);
+  for (const rival of effectiveRules.rivals) {
+    const others = ownLimitersOf(rival, request);
+    for (const name of LIMIT_NAMES)
+      if (others?.[name] && !limiters?.[name]) limiters = { ...limiters, [name]: others[name] };
+  }
+  return limiters;
+}
+
+function ownLimitersOf({ limiters }: EffectiveRules, request: RuledRequest): Limiters | undefined {
   if (limiters.length === 0) return undefined;
   const decided: { [Name in LimitName]?: Limiter | undefined } = {};
   for (const rule of shortlistOf(limiters, request)) {
@@ -75,11 +91,12 @@ function sendsCredentials({ settings }: EffectiveRules, { raw }: RuledRequest): 
 }
 
 /** Whether any request for the URL can get an action, or a limit. */
-export const mayAct = ({ responders, bypassers, limiters }: EffectiveRules): boolean =>
-  responders.length > 0 || bypassers.length > 0 || limiters.length > 0;
+export const mayAct = ({ responders, bypassers, limiters, rivals }: EffectiveRules): boolean =>
+  rivals.length > 0 || responders.length > 0 || bypassers.length > 0 || limiters.length > 0;
 
 /** Whether every GET of a canonical target gets an action, so that no client could use a stored response. */
-export function alwaysActs({ responders, bypassers }: EffectiveRules, target: string): boolean {
+export function alwaysActs(effectiveRules: EffectiveRules, target: string): boolean {
+  const { bypassers, rivals, isContested } = effectiveRules;
   const request = { method: 'GET', query: queryOf(target), address: '', raw: [] };
   const always = (rules: readonly CompiledRule[], setting: 'respond' | 'bypass'): boolean => {
     for (const { tests, settings } of shortlistOf(rules, request)) {
@@ -90,7 +107,8 @@ export function alwaysActs({ responders, bypassers }: EffectiveRules, target: st
     }
     return false;
   };
-  return always(responders, 'respond') || always(bypassers, 'bypass');
+  const isAnswered = [effectiveRules, ...rivals].some(({ responders }) => always(responders, 'respond'));
+  return isContested || isAnswered || always(bypassers, 'bypass');
 }
 
 /** Returns the query of a target, without the question mark. */

@@ -26,6 +26,7 @@ import {
   urlPatternOf,
   withCaptures,
 } from './patterns.ts';
+import { hasDotSegment, hasOneReading, readingsOf, withoutLastParameters } from './readings.ts';
 import { RuleIndex, type UrlConditions } from './rule-index.ts';
 import { candidateOf, isShadowKey } from './shadow-rules.ts';
 
@@ -41,6 +42,8 @@ import { candidateOf, isShadowKey } from './shadow-rules.ts';
 // - The result depends only on site, host and path, so it is the same for clients, peers and background requests.
 // - `respond`, `bypass` and the limits may depend on the request. For these, the result lists only the candidate rules.
 // - Rules with a condition on the response apply later, through `forResponse`.
+// - Origins may read a path as one with other rules (`readings.ts`). These *rivals* can block and limit a request too. It
+//   then bypasses the cache, and is refused if the readings lead to different places (`ambiguous-paths.ts`).
 // - Moving a whole site to another origin keeps its config hashes; `periods.ts` deals with that.
 
 /** Number of combinations of rules for which a site remembers the result, besides one for each group. */
@@ -73,6 +76,12 @@ export interface EffectiveRules {
   /** The settings that do not depend on the request. `actionOf` decides `bypass` and `respond`, and `limitersOf` the limits. */
   readonly settings: Settings;
   readonly sources: readonly SettingSource[];
+  /** All rules whose conditions on the URL hold. */
+  readonly matching: readonly CompiledRule[];
+  /** The rules of the other readings of the path, where they differ. Mostly empty. */
+  readonly rivals: readonly EffectiveRules[];
+  /** Whether it is open which of these rules are meant, so that the response must not be stored. */
+  readonly isContested: boolean;
   /** Names of the rules that decide something for every request. */
   readonly names: readonly string[];
   /** The rules that may decide `respond`, `bypass` and the limits for a request, in order. Mostly empty. */
@@ -102,6 +111,9 @@ export type Decided = Pick<EffectiveRules, 'settings' | 'sources'>;
 export const NO_RULES: EffectiveRules = {
   settings: {},
   sources: [],
+  matching: [],
+  rivals: [],
+  isContested: false,
   names: [],
   responders: [],
   bypassers: [],
@@ -227,9 +239,34 @@ export function effectiveRulesOf(site: RuledSite, host: string, target: string):
   const slot = hash32(path) % recent.length;
   const known = recent[slot];
   if (known?.site === site && known.path === path && known.host === host) return known.rules;
-  const rules = apply(site, host, path);
+  const rules = hasOneReading(path) ? apply(site, host, path) : applyToReadings(site, host, path);
   recent[slot] = { site, host, path, rules };
   return rules;
+}
+
+const includes = (rules: EffectiveRules, others: EffectiveRules): boolean =>
+  others.matching.every((rule) => rules.matching.includes(rule));
+const isAlike = (a: EffectiveRules, b: EffectiveRules): boolean => includes(a, b) && includes(b, a);
+
+function applyToReadings(site: RuledSite, host: string, path: string): EffectiveRules {
+  const literal = apply(site, host, path);
+  const rivals = readingsOf(path)
+    .map((reading) => apply(site, host, reading))
+    .filter((rules) => !isAlike(rules, literal));
+  if (rivals.length === 0) return literal;
+  // In /login.do;jsessionid=1, the parameter only hides the rules for *.do. The application needs them, so they apply.
+  const name = withoutLastParameters(path);
+  const named = apply(site, host, name);
+  const isHiding =
+    includes(named, literal) &&
+    rivals.every((rules) => isAlike(rules, named)) &&
+    (named.settings.authorize || !literal.settings.authorize);
+  if (!isHiding) return { ...literal, rivals, isContested: true };
+  const rewritten =
+    named.settings.rewrite === literal.settings.rewrite
+      ? literal.rewritten
+      : named.rewritten && named.rewritten + path.slice(name.length);
+  return { ...named, rewritten, rivals: [literal] };
 }
 
 function apply(site: RuledSite, host: string, path: string): EffectiveRules {
@@ -373,6 +410,9 @@ function combine(site: RuledSite, all: readonly CompiledRule[]): EffectiveRules 
   return {
     settings,
     sources,
+    matching,
+    rivals: NO_RULES.rivals,
+    isContested: false,
     names: matching.filter(isDecisive).map(({ name }) => name),
     responders,
     bypassers,
@@ -412,15 +452,19 @@ function limitersIn(matching: readonly CompiledRule[]): CompiledRule[] {
   return rules.slice(0, rules.findLastIndex((rule) => lasts.includes(rule)) + 1);
 }
 
-/** Returns a template with the texts that the stars of a rule's `path` match. */
-export const filledIn = (template: string, rule: CompiledRule, path: string): string =>
-  withCaptures(template, capturesOf(rule.path?.wanted ?? [], path, rule.written.ignoreCase));
+/** Returns a template with the texts that the stars of a rule's `path` match, in the first reading that fits. */
+export function filledIn(template: string, rule: CompiledRule, path: string): string {
+  const captures = [path, ...readingsOf(path)]
+    .map((reading) => capturesOf(rule.path?.wanted ?? [], reading, rule.written.ignoreCase))
+    .find((texts) => texts.length > 0);
+  return withCaptures(template, captures ?? []);
+}
 
 function withRewrite(effectiveRules: EffectiveRules, path: string): EffectiveRules {
   const rule = deciderOf(effectiveRules, 'rewrite')!;
   const rewritten = filledIn(effectiveRules.settings.rewrite!, rule, path).replace(/^\/*/, '/');
   // A star can take part of a segment: `/img*` turns `/img../secret` into `/files/../secret`.
-  if (/\/\.\.?(?:[/;]|$)/.test(comparablePath(rewritten)))
+  if (hasDotSegment(rewritten))
     return { ...effectiveRules, responders: [{ ...rule, settings: { respond: 400 } }] };
   return { ...effectiveRules, rewritten, ...rewrittenHashes(effectiveRules, rewritten) };
 }

@@ -2,6 +2,7 @@ import type { Normalization } from '../cluster/charter/charter.ts';
 import { PresageError } from '../core/errors.ts';
 import type { ResourceKey } from '../core/ids.ts';
 import { decoded } from './patterns.ts';
+import { isAmbiguousPath, readingsOf } from './readings.ts';
 import { OWN_PARAMETERS, SIGNATURE } from './signed-url.ts';
 import { percentEncoded } from './spellings.ts';
 
@@ -9,6 +10,8 @@ import { percentEncoded } from './spellings.ts';
 export const TARGET_MAX = 8192;
 /** Maximum length of the key of a stored response, characters. Several tables in memory contain keys. */
 export const STORED_KEY_MAX = 2048;
+/** Maximum number of readings of a path, because each costs a pass over the rules. A stored one has at most 8. */
+const READINGS_MAX = 12;
 
 /** How the URLs of a site become keys. `keyingOf` returns it. */
 export interface Keying extends Normalization {
@@ -95,7 +98,7 @@ export function canonicalTarget(host: string, text: string, rule: Keying): Targe
   const target = requestedTarget(host, text, rule);
   if (target.isAmbiguous)
     refuse(
-      'The URL is never stored: it has a backslash, a control character, an encoded dot segment or a fragment',
+      'The URL is never stored: it has a backslash, a control character, a hidden dot segment or a fragment',
     );
   return target;
 }
@@ -111,6 +114,9 @@ export function requestedTarget(host: string, text: string, rule: Keying): Targe
   const mark = target.indexOf('?');
   const requested = mark < 0 ? target : target.slice(0, mark);
   const resolved = canonicalPath(requested);
+  const isAmbiguous = isAmbiguousPath(resolved);
+  if (isAmbiguous && readingsOf(resolved).length > READINGS_MAX)
+    refuse('Origins could read this path in too many ways');
   // Origins resolve dot segments in different ways, and one of them could leave the path of the site's origin.
   const spelled = DOT_SEGMENT.test(requested) ? resolved : requested;
   const parameters = mark < 0 ? [] : foreignParameters(target.slice(mark + 1));
@@ -126,12 +132,10 @@ export function requestedTarget(host: string, text: string, rule: Keying): Targe
     verbatim: shared(withQuery(spelled, parameters)),
     hasQuery: kept.length > 0,
     signed: isSigned(path),
-    isAmbiguous: fragmentAt >= 0 || (resolved.includes('%') && AMBIGUOUS.test(resolved)),
+    isAmbiguous: isAmbiguous || fragmentAt >= 0,
   };
 }
 const DOT_SEGMENT = /\/\.\.?(?:\/|$)/;
-/** In a canonical path: a control character, a backslash, or a dot segment that an escape hides. */
-const AMBIGUOUS = /%(?:[01][0-9A-F]|7F|5C|2E)|(?:\/|%2F)\.\.?(?:\/|%2F|$)/;
 
 const withQuery = (path: string, parameters: readonly string[]): string =>
   parameters.length === 0 ? path : `${path}?${parameters.join('&')}`;

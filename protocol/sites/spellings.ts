@@ -1,3 +1,5 @@
+import { hasOneReading, readingsOf } from './readings.ts';
+
 /** Escapes of punctuation, except for `%`, `?` and `#`, which would change how the rest of a key is read. */
 const ESCAPED = /%(?:2[1246-9A-CF]|3[A-E]|40|5[BDE]|60|7[B-D])/g;
 const DISALLOWED = /["<>^`{|}[\]]/g;
@@ -23,6 +25,17 @@ export function plainSpelling<Key extends string>(key: Key): Key {
   const [path, rest] = split(key);
   return (path.replace(ESCAPED, decodeURIComponent) + rest) as Key;
 }
+
+/** Returns the plain spelling of a key, and of each of its readings. A purge matches a key if they have one in common. */
+export function purgedSpellings<Key extends string>(key: Key): Key[] {
+  if (hasOneReading(key)) return [plainSpelling(key)];
+  const [path, rest] = split(key);
+  return [...new Set([path, ...readingsOf(path)].map((one) => plainSpelling(one + rest) as Key))];
+}
+
+/** Like `purgedSpellings`, for a prefix. One that ends within a parameter keeps it, or /a;b would purge /about. */
+export const purgedPrefixes = (prefix: string): string[] =>
+  purgedSpellings(`${prefix}!`).flatMap((one) => (one.endsWith('!') ? one.slice(0, -1) : []));
 
 /** Returns a canonical path and query in the spellings that clients usually send, starting with the given one. */
 export function usualSpellings(target: string): string[] {

@@ -7,8 +7,6 @@ import type { ResolvedRequest } from './request.ts';
 
 /** Methods that a private site allows. A signed URL grants only read access. */
 const METHODS = new Set(['GET', 'HEAD']);
-/** Paths that leave a signed prefix at some origins: dot segments with parameters, or with a second encoding. */
-const AMBIGUOUS_PATH = /^[^?]*?(?:(?:\/|%2f)\.\.?(?:;|%3b)|%(?:25)+(?:2e|2f|5c|3b))/i;
 
 const SIGNATURE_FAULTS: Record<SignatureFault, string> = {
   'unknown-key': 'the URL is signed with an unknown key',
@@ -41,7 +39,6 @@ export function admitPrivate(
   const { site, key } = resolved;
   if (!audience.allowsSelf(site)) deny(421, 'this PoP may not store the site');
   if (!METHODS.has(request.method)) deny(405, 'a private site allows only GET and HEAD', 'allow: GET, HEAD');
-  if (AMBIGUOUS_PATH.test(resolved.path)) deny(403, 'the origin could read this path as another one');
   const seconds = now / 1000;
   const keys = site.accessKeys ?? [];
   const claim = signatureClaim(request.target);

@@ -65,7 +65,7 @@ export class Resolver {
       verbatim,
       hasQuery,
       signed,
-      isAmbiguous,
+      isAmbiguous: isAmbiguous || effectiveRules.isContested,
     };
     // Signed URLs differ for each client, so they would evict the targets that recur.
     if (alias.length <= ALIAS_LENGTH_MAX && !target.includes(SIGNATURE)) aliases.set(alias, resolved);

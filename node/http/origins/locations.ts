@@ -151,9 +151,8 @@ function withOriginDestination(attempt: Attempt): Attempt {
   if (!movesPaths(attempt) && !rewrite && !folder)
     return start === authority ? attempt : withField(attempt, 'destination', start + rest);
   // Translate the path whatever its host, because some servers ignore the host.
-  const { path, verbatim, isAmbiguous } = requestedTarget(clientHost, escapeBytes(rest), VERBATIM);
-  if (isAmbiguous)
-    checkReadings(site, clientHost, path, { method: attempt.method, query: '', address: '', raw: [] });
+  const { path, verbatim } = requestedTarget(clientHost, escapeBytes(rest), VERBATIM);
+  checkReadings(site, clientHost, path, { method: attempt.method, query: '', address: '', raw: [] });
   const effectiveRules = effectiveRulesOf(site, clientHost, path);
   if (!hasSameOrigin(effectiveRules, attempt))
     throw new PresageError('HTTP_MALFORMED', 'Destination belongs to another origin', { status: 502 });

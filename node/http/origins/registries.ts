@@ -5,6 +5,7 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
 import { comparablePath } from '../../../protocol/sites/patterns.ts';
+import { readingsOf } from '../../../protocol/sites/readings.ts';
 import { codingOf, linesOf } from '../semantics/fields.ts';
 import { type Attempt, type Send, withField } from './attempt.ts';
 import { discard, ownResponse, shortText } from './bodies.ts';
@@ -62,7 +63,10 @@ export class Registries {
     // Answer the ping here, because some registries issue no token without a repository.
     if (isPing(attempt)) return ownResponse(200, PING, '{}', this.#clock.now());
     // Hide the token service, or the client would get a token with the rights of this PoP.
-    if (!attempt.fills && isTokenService(comparablePath(path.slice(attempt.basePath.length))))
+    if (
+      !attempt.fills &&
+      readingsOf(path.slice(attempt.basePath.length)).map(comparablePath).some(isTokenService)
+    )
       return ownResponse(404, [], '', this.#clock.now());
     const password = secret && this.#secrets.valueOf({ kind: 'registry', secret });
     const basic = password && `Basic ${Buffer.from(password).toString('base64')}`;

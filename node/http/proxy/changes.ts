@@ -1,7 +1,7 @@
 import type { Change } from '../../../protocol/purge/invalidation/writes.ts';
-import { readingsOf } from '../../../protocol/sites/ambiguous-paths.ts';
 import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
 import { escapeBytes } from '../../../protocol/sites/key.ts';
+import { readingsOf } from '../../../protocol/sites/readings.ts';
 import { usualSpellings } from '../../../protocol/sites/spellings.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { Resolver } from '../admission/resolver.ts';
@@ -67,11 +67,13 @@ export function changesOf(resolver: Resolver, requested: ResolvedRequest, respon
       isFolder: isDone && RECURSIVE.has(method) && isFolder(resource, requested, status),
     };
     add(resource, effect);
-    if (resource.isAmbiguous) for (const path of readingsOf(resource.path)) add(onHost(path), effect);
+    const path = withoutQuery(resource.path);
+    for (const reading of readingsOf(path))
+      if (reading !== path) add(onHost(reading + resource.path.slice(path.length)), effect);
     // Also purge the URL without an upload's query (a signature or options).
     // That of a plain POST often names an action.
     if (resource.hasQuery && (method !== 'POST' || resource.signed))
-      add(onHost(withoutQuery(resource.path)), effect);
+      for (const reading of [path, ...readingsOf(path)]) add(onHost(reading), effect);
   };
   if (method !== 'COPY') written(resolved);
   const page = method === 'POST' ? pageOf(resolved.path) : resolved.path;

@@ -6,7 +6,7 @@ import { fetchersOf, type Replica } from '../../core/replica.ts';
 import { sliceOf } from '../../core/slices.ts';
 import { TAGS_LENGTH_MAX } from '../../core/wire/http-metadata.ts';
 import { withoutShadow } from '../../sites/shadow-rules.ts';
-import { plainSpelling } from '../../sites/spellings.ts';
+import { purgedPrefixes, purgedSpellings } from '../../sites/spellings.ts';
 import { MAX_PREFIX_LENGTH, type PurgeKind, type PurgeTarget, purgedLength } from './purge.ts';
 
 /** The scope of a purge, not hashed: a canonical key, a surrogate key, or a prefix of canonical keys. */
@@ -26,11 +26,11 @@ export interface Purgeable extends Pick<Replica, 'provenance'>, Partial<Pick<Rep
 /** A resource with its hashed scopes. Hashing takes some microseconds, so each replica keeps its handle. */
 export interface PurgeHandle {
   readonly key: ResourceKey;
-  /** `plainSpelling` of the key, if that differs. */
-  readonly plain?: string | undefined;
+  /** The `purgedSpellings` that differ from the key, if there are any. */
+  readonly spellings?: readonly string[] | undefined;
   /** Undefined if the site is not in the charter. Only purges of the URL can then be matched. */
   readonly site: SiteScopes | undefined;
-  /** The key16, also of the plain spelling, and the hash of each tag and of each PoP that fetched the response. */
+  /** The key16, also of these spellings, and the hash of each tag and of each PoP that fetched the response. */
   readonly scopes: readonly string[];
   /** The same resource under the keys of `SitePeriods.aliasesOf`. */
   readonly aliases?: readonly PurgeHandle[];
@@ -72,15 +72,15 @@ export class SiteScopes {
     return this.#target('url', key16);
   }
 
-  /** Returns `target`, and that of the plain spelling, which matches all others. Older releases match only the first. */
+  /** Returns `target`, followed by those that match the other spellings and readings of the path. */
   targets(scope: PurgeScope): PurgeTarget[] {
     const given = this.target(scope);
     if (scope.kind === 'tag') return [given];
-    const plain =
+    const others =
       scope.kind === 'url'
-        ? this.url(key16Of(plainSpelling(scope.key), this.secret))
-        : this.target({ kind: 'prefix', prefix: plainSpelling(scope.prefix) });
-    return plain.scope === given.scope ? [given] : [given, plain];
+        ? purgedSpellings(scope.key).map((key) => this.target({ kind: 'url', key }))
+        : purgedPrefixes(scope.prefix).map((prefix) => this.target({ kind: 'prefix', prefix }));
+    return [...new Map([given, ...others].map((target) => [target.scope, target])).values()];
   }
 
   /** Throws `RPC_PARAMS` if the scope is empty or too long. */
@@ -119,18 +119,18 @@ export function handleOf(resource: Purgeable, site: SiteScopes | undefined, self
   if (!site) return { key, site, scopes: [key16] };
   const slice = sliceOf(key);
   const name = slice?.file.key ?? key;
-  const spelled = plainSpelling(withoutShadow(name));
-  const plain = spelled === name ? undefined : spelled;
-  const others = [...(plain ? [key16Of(plain, site.secret)] : []), ...tags, ...fetchers];
-  if (!slice) return { key, plain, site, scopes: [key16, ...others] };
+  const differing = purgedSpellings(withoutShadow(name)).filter((one) => one !== name);
+  const spellings = differing.length > 0 ? differing : undefined;
+  const others = [...differing.map((one) => key16Of(one, site.secret)), ...tags, ...fetchers];
+  if (!slice) return { key, spellings, site, scopes: [key16, ...others] };
   const file = key16Of(name, site.secret);
-  return { key, plain, site, scopes: [key16, file, ...others], slice: { file, index: slice.index } };
+  return { key, spellings, site, scopes: [key16, file, ...others], slice: { file, index: slice.index } };
 }
 
 /** Returns the scopes of the purges with a prefix of this length that match a resource, in any spelling. */
-export const prefixScopes = ({ key, plain, site }: PurgeHandle, length: number): string[] =>
-  [key, plain].flatMap((text) =>
-    site && text && length <= text.length ? site.prefix(text.slice(0, length)) : [],
+export const prefixScopes = ({ key, spellings = [], site }: PurgeHandle, length: number): string[] =>
+  [key, ...spellings].flatMap((text) =>
+    site && length <= text.length ? site.prefix(text.slice(0, length)) : [],
   );
 
 /** The changes after which a cached copy of a valid replica must no longer be served. */

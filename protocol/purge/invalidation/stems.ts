@@ -1,5 +1,5 @@
 import { BoundedMap } from '../../core/bounded-map.ts';
-import { plainSpelling } from '../../sites/spellings.ts';
+import { plainSpelling, purgedSpellings } from '../../sites/spellings.ts';
 
 /** Maximum number of remembered stems. */
 const STEMS_MAX = 16_384;
@@ -7,8 +7,10 @@ const STEMS_MAX = 16_384;
 export const STEM_LENGTH_MAX = 256;
 
 /** Whether `test` holds for a stem of a key: its start up to a slash of its path, or up to one of its parameters. */
-export function someStem(key: string, test: (stem: string) => boolean): boolean {
-  const plain = plainSpelling(key);
+export const someStem = (key: string, test: (stem: string) => boolean): boolean =>
+  purgedSpellings(key).some((plain) => hasStem(plain, test));
+
+function hasStem(plain: string, test: (stem: string) => boolean): boolean {
   const length = Math.min(plain.length, STEM_LENGTH_MAX);
   let separator = '/';
   for (let at = 0; at < length; at += 1) {

@@ -24,7 +24,16 @@ const statusOf = async (...request: Parameters<typeof ask>) => Number((await ask
 const seen = () => origin.seen.map(({ url }) => url);
 
 const NAMES = ['/back%5Cslash.txt', '/raw\\slash', '/two%0Alines', '/tab%09%7f?a=b'];
-const DOTS = ['/a/%2e%2e/b', '/a%2F..%2Fb', '/a/..%5Cb', '/a/.%09./b', '/a/..;%5Cb'];
+const DOTS = [
+  '/a/%2e%2e/b',
+  '/a%2F..%2Fb',
+  '/a/..%5Cb',
+  '/a/.%09./b',
+  '/a/..;%5Cb',
+  '/a/..;/b',
+  '/a/..%3Bx/b',
+  '/a/%252e%252e/b',
+];
 const BLOCKS = 'rules = [{ path = ["/admin/*", "*.php"], respond = 403 }]';
 
 describe('A URL that origins read in different ways', () => {
@@ -40,9 +49,14 @@ describe('A URL that origins read in different ways', () => {
 
   it.each([
     ['', ['/a/%2e%2e/%2e%2e/b', '/..%5Cb', '/a%00', '/a%zz']],
-    [BLOCKS, ['/admin%5Cx', '/admin\\x', '/%5Cadmin/x', '/ad%09min/x', '/x.php%0A', '/x.php%0Ay', ...DOTS]],
-    ['rules = [{ path = ["/own/*"], authorize = "origin" }]', ['/own%5Cx', ...DOTS]],
-    ['rules = [{ path = ["/img*"], rewrite = "/files/$1" }]', ['/img..%5Csecret']],
+    [BLOCKS, DOTS],
+    ['', ['/a%5Cb;c%2Fd%252Fe%3Bf/g%09h/i%5Cj%252Fk;l']],
+    ['rules = [{ path = ["*.css"], origin = "http://127.0.0.1:9" }]', ['/secret;.css']],
+    ['rules = [{ path = ["/own/*"], authorize = "origin" }]', ['/own%5Cx', '/own;a/x', ...DOTS]],
+    [
+      'rules = [{ path = ["/img*"], rewrite = "/files/$1" }]',
+      ['/img..%5Csecret', '/img..;/secret', '/img..%252Fsecret'],
+    ],
   ])('is refused under %j if it could lead elsewhere', async (toml, targets) => {
     await begin(toml);
     for (const target of targets) expect(await statusOf(target), target).toBe(400);
@@ -51,8 +65,58 @@ describe('A URL that origins read in different ways', () => {
 
   it('obeys a rule that blocks, and passes one that does not apply', async () => {
     await begin(BLOCKS);
-    for (const target of ['/admin/a%5Cb', '/x.php#a']) expect(await statusOf(target), target).toBe(403);
+    const ofFolder = [
+      '/admin/a%5Cb',
+      '/admin%5Cx',
+      '/admin\\x',
+      '/%5Cadmin/x',
+      '/ad%09min/x',
+      '/admin;a/x',
+      '/admin%3B/x',
+      '/admin%252Fx',
+    ];
+    const ofFile = ['/x.php#a', '/x.php%0A', '/x.php%0Ay', '/x.php;a', '/x;jsessionid=.php'];
+    for (const target of [...ofFolder, ...ofFile]) expect(await statusOf(target), target).toBe(403);
     for (const target of NAMES) expect(await statusOf(target), target).toBe(200);
+  });
+
+  it('is stored only if its readings agree on the rules', async () => {
+    await begin('rules = [{ path = ["*.css"], lifetime = "1h" }, { path = ["/me/*"], bypass = true }]');
+    const [contested, agreed] = [
+      ['/account;.css', '/me;a/b'],
+      ['/a;v=1/b', '/a;v=1/b.css', '/b.css;v=1', '//a%2Fb'],
+    ];
+    for (const target of contested) expect(await ask(target), target).toContain('detail=ambiguous-url');
+    for (const target of agreed) await expect.poll(() => ask(target)).toContain('; hit');
+    expect(seen()).toEqual([...contested, ...agreed]);
+  });
+
+  it('keeps the parameters of its last segment under the rules that they hide', async () => {
+    await begin(`rules = [
+      { path = ["/*.do"], rewrite = "/app/$1.do" },
+      { path = ["/files/*"], rewrite = "/srv/$1" },
+      { path = ["*.txt"], lifetime = "1h" },
+      { path = ["/old/*"], respond = 301, location = "/new/$1" },
+    ]`);
+    for (const target of ['/login.do;jsessionid=1.a?b', '/files/a.txt;jsessionid=1'])
+      await ask(target, 'POST');
+    expect(seen()).toEqual(['/app/login.do;jsessionid=1.a?b', '/srv/a.txt;jsessionid=1']);
+    expect(await ask('/old;a/b')).toMatch(/^location: \/new\/b\r$/im);
+  });
+
+  it('counts toward the limit of each reading', async () => {
+    await begin('rules = [{ path = ["/api/*", "*/login"], rate = "2/1h" }]');
+    const statuses = [];
+    for (const target of ['/api;a/x', '/login;jsessionid=1', '/api;b/x', '/login;a'])
+      statuses.push(await statusOf(target));
+    expect(statuses).toEqual([200, 200, 429, 429]);
+  });
+
+  it('outdates its other readings when it is written', async () => {
+    await begin('');
+    await expect.poll(() => ask('/a/cart?b')).toContain('; hit');
+    await ask('//a/cart;jsessionid=1?b', 'PUT');
+    expect(await ask('/a/cart?b')).not.toContain('; hit');
   });
 
   it('stays within the base path, also as a destination', async () => {

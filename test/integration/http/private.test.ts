@@ -76,7 +76,7 @@ describe('a private site', () => {
 
   it('rejects paths that some origins read as outside the signed prefix', async () => {
     for (const path of ['/pub/..;/a', '/pub/%2e%2e;x/a', '/pub/.;/a', '/pub/%252e%252e/a', '/pub/..%252fa'])
-      expect(await status(signed(path, { prefix: '/pub/' })), path).toBe(403);
+      expect(await status(signed(path, { prefix: '/pub/' })), path).toBe(400);
     expect(await status(signed('/pub/a..;b?c=%252e', { prefix: '/pub/' }))).toBe(200);
   });
 

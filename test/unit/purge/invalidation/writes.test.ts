@@ -5,11 +5,24 @@ import { prefix, purgeAt, purgesOf, resource, SITE, url } from './pops.ts';
 
 describe('A purge', () => {
   const SPELLINGS = ['a/@s/n', 'a/@s%2Fn', 'a/%40s%2Fn'];
+  const READINGS = [
+    'a/b/c',
+    'a//b/c',
+    'a/b//c',
+    'a/b;x/c',
+    'a/b/c;y',
+    'a/b%3Bx%2Fc',
+    'a/b;x%2Fy/c',
+    'a/b%252Fc',
+  ];
 
   it.each<readonly [PurgeScope, string[]]>([
     ...SPELLINGS.map((key) => [url(key), SPELLINGS] as const),
     [prefix('a/%40s%2F'), SPELLINGS],
     [prefix('a/@s/'), SPELLINGS],
+    ...READINGS.map((key) => [url(key), READINGS] as const),
+    ...['a/b/', 'a//b//', 'a/b;z/'].map((start) => [prefix(start), READINGS] as const),
+    [prefix('a/;x'), ['a/;xy', 'a//;x']],
     [prefix('a/x[y/'), ['a/x[y/z', 'a/x%5By/z']],
     [prefix('a/x%5By/'), ['a/x[y/z', 'a/x%5By/z']],
   ])('of %j matches all spellings', (scope, keys) => {
