@@ -31,7 +31,7 @@ export interface RoutedMember {
   certificate: PopAddresses;
   /** Whether it is connected and responds. One late packet does not change that. */
   readonly connection: Hysteresis;
-  /** The last report; undefined for an older release. */
+  /** The last report. */
   report?: RoutingReport | undefined;
   load?: LoadReport;
   /** Until when both are current. */

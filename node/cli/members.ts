@@ -187,10 +187,8 @@ async function enact(
   };
 }
 
-function verdictOf({ delivered, decided, lacking }: Reception, members: number, isCarried: boolean): string {
+function verdictOf({ delivered, decided }: Reception, members: number, isCarried: boolean): string {
   if (decided) return 'The cluster decides.';
-  if (lacking.length > 0)
-    return `The list takes effect when you have upgraded or stopped ${lacking.join(', ')}.`;
   const needs = `It needs ${quorumOf(members).quorum} of these members; to start with others, run \`presage keys members NAME...\`.`;
   if (delivered.length > 0) return `The cluster has not decided yet. ${needs}`;
   const way = isCarried

@@ -1,6 +1,6 @@
 import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { join } from 'node:path';
-import { FULL_SURVEY_CALL, type Survey } from '../../protocol/admin/operator/calls.ts';
+import { SURVEY_CALL, type Survey } from '../../protocol/admin/operator/calls.ts';
 import {
   DELEGATE_NAME,
   type Delegation,
@@ -74,7 +74,7 @@ export async function createCharterKey(
   const known = publicPart(operator, issueDelegation({ key, name, expiry }, operator.genesis, operator.key));
   const addresses = options.addresses.map((address) => `${address}\n`).join('');
   const pops = options.pops?.slice(0, POPS_MAX);
-  const survey = pops ? toPem('SURVEY', FULL_SURVEY_CALL.reply.encode({ pops, revocations: undefined })) : '';
+  const survey = pops ? toPem('SURVEY', SURVEY_CALL.reply.encode({ pops, revocations: undefined })) : '';
   await writePrivate(record, known);
   await writePrivate(path, privateKey.export({ format: 'pem', type: 'pkcs8' }) + known + survey + addresses);
   return { key, path, record, expiry, changed: true };
@@ -104,7 +104,7 @@ export function openCharterKey(text: string, where: string): CharterKey {
     expiry,
     addresses,
     known: text.includes('PRESAGE SURVEY')
-      ? FULL_SURVEY_CALL.reply.decode(fromPem('SURVEY', text, where))
+      ? SURVEY_CALL.reply.decode(fromPem('SURVEY', text, where))
       : undefined,
   };
 }

@@ -25,7 +25,7 @@ import { type Readers, UpgradeGate } from './upgrade-gate.ts';
 // connects. Version 8 is also proposed to consensus, until a decision contains it.
 //
 // - A newer charter takes effect without a quorum. Consensus has the last word between two with the same version.
-// - A charter or list of members that a connected PoP could not follow waits for its upgrade; see upgrade-gate.ts.
+// - A charter that a connected PoP could not follow waits for its upgrade; see upgrade-gate.ts.
 // - Each kind has one way in: `ActiveCharter` asks `objectionTo`, and lists of revocations add up in a `RevocationSet`.
 // - The active charter is stored, so a restart with an older file does not roll it back.
 
@@ -58,7 +58,7 @@ export class ClusterDocuments implements DocumentHolder {
   readonly certificate: OwnCertificate;
   readonly #log: Log;
   #documents: DocumentExchange | undefined;
-  #gates: { readonly charter: UpgradeGate; readonly members: UpgradeGate } | undefined;
+  #gate: UpgradeGate | undefined;
   #decidedIn = FIRST_GENERATION;
   #decision: DecidedDocuments | undefined;
   #propose: (operation: OperatorOperation) => void = () => undefined;
@@ -124,10 +124,7 @@ export class ClusterDocuments implements DocumentHolder {
     this.founders.connect(documents);
     this.members.connect(documents);
     this.members.watch(() => documents.spread());
-    this.#gates = readers && {
-      charter: new UpgradeGate(this.charters, readers, documents, this.#log),
-      members: new UpgradeGate(this.members, readers, documents, this.#log),
-    };
+    this.#gate = readers && new UpgradeGate(this.charters, readers, documents, this.#log);
   }
 
   /** Sets the function that submits operations to consensus. */
@@ -142,7 +139,7 @@ export class ClusterDocuments implements DocumentHolder {
     this.founders.agreed();
     this.charters.decided(decision.charter);
     this.revocations.decided(decision.banned);
-    for (const gate of Object.values(this.#gates ?? {})) gate.decided(decision.roster);
+    this.#gate?.decided(decision.roster);
     this.#offer();
   }
 
@@ -171,13 +168,8 @@ export class ClusterDocuments implements DocumentHolder {
   /** Returns the charter that waits for upgrades. */
   withheldCharter(): WithheldCharter | undefined {
     const candidate = this.charters.candidate();
-    const lacking = this.#gates?.charter.lacking() ?? [];
+    const lacking = this.#gate?.lacking() ?? [];
     return candidate && lacking.length > 0 ? { ...candidate, lacking } : undefined;
-  }
-
-  /** Returns the PoPs for whose upgrade a list of members waits. */
-  withholdingMembers(): readonly PopId[] {
-    return this.#gates?.members.lacking() ?? [];
   }
 
   standing(): Standing {

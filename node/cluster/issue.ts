@@ -3,10 +3,11 @@ import { readdir, rm } from 'node:fs/promises';
 import { isIP, isIPv4, isIPv6 } from 'node:net';
 import { dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { FULL_SURVEY_CALL, revocationsIn, type Survey } from '../../protocol/admin/operator/calls.ts';
+import { revocationsIn, SURVEY_CALL, type Survey } from '../../protocol/admin/operator/calls.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import { countryWarnings } from '../../protocol/cluster/charter/countries.ts';
-import { encodeCharter, featuresNeeded, openCharter } from '../../protocol/cluster/charter/document.ts';
+import { encodeCharter, openCharter } from '../../protocol/cluster/charter/document.ts';
+import { featuresOf } from '../../protocol/cluster/charter/features.ts';
 import {
   type Certificate,
   inspectCertificate,
@@ -374,7 +375,7 @@ export async function createCharter(
     );
   }
   const warnings = charterWarnings(charter, previous);
-  return { path, version, changed, features: featuresNeeded(charter, document), warnings };
+  return { path, version, changed, features: featuresOf(charter), warnings };
 }
 
 /** Returns what the operator should know about a charter that replaces `previous`. */
@@ -485,7 +486,7 @@ export const membersOf = (operator: OperatorFiles): Promise<MemberList | undefin
 /** Returns what the last connection has found. Undefined if that is missing or damaged. */
 export const lastSurveyOf = ({ directory }: OperatorFiles): Promise<Survey | undefined> =>
   readDocument('SURVEY', join(directory, SURVEY_FILE))
-    .then(FULL_SURVEY_CALL.reply.decode)
+    .then(SURVEY_CALL.reply.decode)
     .catch(() => undefined);
 
 /** Returns the revocations that the operator has signed here, or has found at the last connection. */

@@ -4,11 +4,8 @@ import {
   type Generation,
   isLater,
   type MemberList,
-  retires,
   verifyMembers,
 } from '../../protocol/cluster/membership/members.ts';
-import type { Profile } from '../../protocol/cluster/membership/profile.ts';
-import { GENERATION_PROTOCOL } from '../../protocol/consensus/agreement/channel.ts';
 import { codeOf } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Database, Table } from '../../protocol/core/ports/database.ts';
@@ -18,9 +15,9 @@ import type { DocumentExchange } from './document-exchange.ts';
 import { type MembersPaths, readMembers } from './files.ts';
 import type { Founders } from './founders.ts';
 import type { ClusterGenesis } from './identity.ts';
-import type { Gated } from './upgrade-gate.ts';
 
 const RECORD = 'members';
+/** A list that waited for the upgrade of a PoP, in releases up to 0.8.0. */
 const WAITING_RECORD = 'waiting members';
 /** Interval between attempts to store a list, real ms. */
 const RETRY_MS = 5_000;
@@ -34,11 +31,8 @@ export interface MembersOptions {
   readonly founders: Pick<Founders, 'cluster' | 'watch'>;
 }
 
-/**
- * Tracks the newest list of members, which names the retired PoPs and the generation of consensus. A list from a peer
- * takes effect immediately. One from the operator first waits for `UpgradeGate`.
- */
-export class Members implements Gated {
+/** Tracks the newest list of members, which names the retired PoPs and the generation of consensus. */
+export class Members {
   readonly #options: MembersOptions;
   readonly #table: Table<Uint8Array>;
   readonly #log: Log;
@@ -50,8 +44,6 @@ export class Members implements Gated {
    * not take this PoP back to one.
    */
   #stored: MemberList | undefined;
-  #candidate: MemberList | undefined;
-  #onCandidate: () => void = () => undefined;
   #documents: DocumentExchange | undefined;
   #writes = Promise.resolve();
 
@@ -70,18 +62,13 @@ export class Members implements Gated {
     members.#stored = await members.#restore(RECORD);
     if (members.#stored) members.#put(members.#stored);
     for (const list of [await members.#restore(WAITING_RECORD), options.own])
-      if (list && members.#isNew(list)) members.#candidate = list;
+      if (list && members.#isNew(list)) members.#put(list);
     return members;
   }
 
   /** The list in effect; undefined in the generation of the founders. */
   get list(): MemberList | undefined {
     return this.#list;
-  }
-
-  /** The list that waits for `release()`. */
-  get candidate(): MemberList | undefined {
-    return this.#candidate;
   }
 
   get generation(): Generation {
@@ -114,21 +101,23 @@ export class Members implements Gated {
 
   connect(documents: DocumentExchange): void {
     this.#documents = documents;
+    if (this.#list && this.#list !== this.#stored) this.#storeEventually(this.#list);
   }
 
   /** Applies a list that is in effect on a peer, if it is newer. Throws `MEMBERS_INVALID`. */
   receive(signed: Uint8Array): void {
     const list = this.#verify(signed);
-    if (list && isLater(list.generation, this.generation)) this.#activate(list);
+    if (!list || !this.#isNew(list)) return;
+    this.#activate(list);
+    this.#storeEventually(list);
   }
 
   /** Takes a list from the operator, if it is newer. Resolves when it is on disk. Throws `MEMBERS_INVALID` or `STORE_*`. */
   async consider(signed: Uint8Array): Promise<void> {
     const list = this.#verify(signed);
     if (!list || !this.#isNew(list)) return;
-    this.#candidate = list;
-    this.#onCandidate();
-    await this.#write(WAITING_RECORD, list);
+    this.#activate(list);
+    await this.#store(list);
   }
 
   /** Reads the files again on SIGHUP. An older list has no effect. */
@@ -142,28 +131,8 @@ export class Members implements Gated {
     }
   }
 
-  get isWaiting(): boolean {
-    return this.#candidate !== undefined;
-  }
-
-  concerns(pop: PopId): boolean {
-    return !retires(this.#candidate, pop);
-  }
-
-  isReadableBy({ protocols }: Profile): boolean {
-    return protocols.includes(GENERATION_PROTOCOL.id);
-  }
-
-  onCandidate(review: () => void): void {
-    this.#onCandidate = review;
-  }
-
-  release(): void {
-    if (this.#candidate) this.#activate(this.#candidate);
-  }
-
   #isNew({ generation }: MemberList): boolean {
-    return isLater(generation, this.#candidate?.generation ?? this.generation);
+    return isLater(generation, this.generation);
   }
 
   #verify(signed: Uint8Array): MemberList | undefined {
@@ -189,31 +158,35 @@ export class Members implements Gated {
   }
 
   #activate(list: MemberList): void {
-    if (this.#candidate && !isLater(this.#candidate.generation, list.generation)) this.#candidate = undefined;
     const retired = list.retired.filter(({ pop }) => !this.isRetired(pop)).map(({ name }) => name);
     this.#put(list);
     const members = list.members.map(({ certificate }) => certificate.name);
     this.#log.info('list of members activated', { generation: list.generation.number, members, retired });
     this.#notify();
-    void this.#store(list);
   }
 
+  #storeEventually(list: MemberList): void {
+    if (list === this.#list) this.#store(list).catch(() => undefined);
+  }
+
+  /** Throws `STORE_*`, and then keeps trying. */
   async #store(list: MemberList): Promise<void> {
-    if (list !== this.#list) return;
     try {
-      await this.#write(RECORD, list);
+      await this.#write(list);
     } catch (error) {
       this.#log.warn('list of members could not be stored', { code: codeOf(error) });
-      this.#documents?.after(RETRY_MS, () => void this.#store(list));
-      return;
+      this.#documents?.after(RETRY_MS, () => this.#storeEventually(list));
+      throw error;
     }
     this.#stored = list;
     this.#notify();
   }
 
   /** Writes in order, so that an earlier list cannot overtake a later one. */
-  #write(key: string, { signed: value }: MemberList): Promise<void> {
-    const written = this.#writes.then(() => this.#table.batch([{ type: 'put', key, value }], { sync: true }));
+  #write({ signed: value }: MemberList): Promise<void> {
+    const written = this.#writes.then(() =>
+      this.#table.batch([{ type: 'put', key: RECORD, value }], { sync: true }),
+    );
     this.#writes = written.catch(() => undefined);
     return written;
   }

@@ -21,9 +21,8 @@ const REVIEW_MS = 10_000;
 
 /** The other PoPs, as the network knows them. */
 export interface Readers {
-  readonly peers: Pick<Peers, 'self' | 'watch'>;
+  readonly peers: Pick<Peers, 'self' | 'connected' | 'watch'>;
   known(): readonly PopId[];
-  isLinked(pop: PopId): boolean;
   profileOf(pop: PopId): Profile | undefined;
   reach(pop: PopId): Promise<void>;
 }
@@ -31,8 +30,6 @@ export interface Readers {
 /** Holds a new document of the operator that not every release can follow: the candidate. */
 export interface Gated {
   readonly isWaiting: boolean;
-  /** Whether a PoP must follow the candidate. By default, all must. */
-  concerns?(pop: PopId): boolean;
   /** Whether a release can follow the candidate. */
   isReadableBy(profile: Profile): boolean;
   /** Sets the function that is called with each new candidate. */
@@ -68,7 +65,7 @@ export class UpgradeGate {
     const readers = this.#readers;
     if (!this.#gated.isWaiting) return [];
     return this.#concerned().filter((pop) => {
-      const profile = readers.isLinked(pop) && readers.profileOf(pop);
+      const profile = readers.peers.connected().includes(pop) && readers.profileOf(pop);
       return profile && !this.#gated.isReadableBy(profile);
     });
   }
@@ -99,7 +96,7 @@ export class UpgradeGate {
   #concerned(): PopId[] {
     const readers = this.#readers;
     const pops = new Set([...(this.#roster ?? []), ...readers.known()]);
-    return [...pops].filter((pop) => pop !== readers.peers.self && this.#gated.concerns?.(pop) !== false);
+    return [...pops].filter((pop) => pop !== readers.peers.self);
   }
 
   /** Returns the PoPs that have not been connected since this one started. */

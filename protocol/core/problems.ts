@@ -124,7 +124,6 @@ const KINDS = {
   PEER_LEFT_BEHIND: { meaning: 'The version of a peer cannot follow the cluster.', subject: 'PoP' },
   CHARTER_REFUSED: { meaning: 'A newer charter was signed by a charter key that may not make that change.' },
   CHARTER_WITHHELD: { meaning: 'A new charter waits for PoPs that cannot read it.' },
-  MEMBERS_WITHHELD: { meaning: 'A new list of members waits for PoPs that cannot read it.' },
   PEER_CHARTER_DIFFERS: {
     meaning: 'A connected PoP has an older charter, or another of the same version.',
     subject: 'PoP',

@@ -5,7 +5,7 @@ import { sourceFiles } from './sources.ts';
 const INTRO = `# Protocols and topics
 
 These are all messages between PoPs over libp2p. Each id links to its declaration, which has the schema and the size limits. The last
-column has the older versions that this release still speaks. Large bodies travel over
+column has the versions that the previous release needs. Large bodies travel over
 [HTTPS, on a port of their own](../../node/http/transfer/transfers.ts).
 [Contributing](contributing.md#add-a-protocol-between-pops) says how to add or change a protocol.`;
 

@@ -4,13 +4,12 @@ import type { GenericSchema } from 'valibot';
 import { METHODS } from '../../node/admin/rpc/methods/methods.ts';
 import { type JsonSchema, jsonSchema } from '../../node/admin/rpc/openrpc.ts';
 import { type ConfigPath, flagOf, PATHS, specOf } from '../../node/config/keys.ts';
-import { RETIRED_KEYS } from '../../node/config/retired.ts';
 import { SITES_MAX } from '../../protocol/cluster/charter/features.ts';
 import { CONDITION_ENTRIES_MAX, RULES_LENGTH_MAX, RULES_MAX } from '../../protocol/cluster/charter/rule.ts';
 import { CHARTER_BYTES, HOSTS_MAX, NETWORKS_MAX } from '../../protocol/cluster/charter/size.ts';
 import { FULL_MESH } from '../../protocol/cluster/membership/topology.ts';
 import { ERRORS } from '../../protocol/core/errors.ts';
-import { LIMITS, RETIRED_LIMITS } from '../../protocol/core/ports/limits.ts';
+import { LIMITS } from '../../protocol/core/ports/limits.ts';
 import { METRICS } from '../../protocol/core/ports/metrics.ts';
 import { PROBLEMS } from '../../protocol/core/problems.ts';
 import { commandsPage } from './commands.ts';
@@ -47,11 +46,6 @@ A variable is \`PRESAGE_\` and the key, in capitals and with underscores: \`stor
 | PATH | Relative to the directory of the file, or to the current directory for flags and variables |
 
 Lists are arrays in the file, repeated flags, or variables with commas.
-`;
-
-const RETIRED_INTRO = `## Retired keys
-
-Earlier versions had these keys. Presage accepts them with any value, also as flags and variables, and warns once.
 `;
 
 const RPC = `# RPC
@@ -144,17 +138,7 @@ function configurationPage(): string {
     });
     return `## ${section}\n\n${table(['key', 'flag', 'default', 'meaning'], rows)}`;
   });
-  const retired = Object.entries(RETIRED_KEYS).map(([key, reason]) => [
-    code(key),
-    code(`--${flagOf(key)}`),
-    reason,
-  ]);
-  return page(
-    CONFIGURATION,
-    ...tables,
-    RETIRED_INTRO,
-    table(['key', 'flag', 'why it has no effect'], retired),
-  );
+  return page(CONFIGURATION, ...tables);
 }
 
 function defaultOf(path: ConfigPath): string {
@@ -259,7 +243,6 @@ function limitsPage(): string {
     '## Sites\n\nA charter or configuration file beyond these limits is refused, and the error names the limit.',
     table(['what', 'maximum'], ofSites),
     POPS_LIMITS,
-    `## Retired limits\n\nThese names stay in \`status --json\` and in the metrics, and reject nothing: ${Object.keys(RETIRED_LIMITS).map(code).join(', ')}.\nThose that count connections or streams show their use, and the maximum of \`http.connections\` or \`process.files\`. The others show 0.`,
   );
 }
 

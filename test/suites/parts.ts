@@ -71,7 +71,7 @@ export function releaseParts(seed: number): Part[] {
     })),
     {
       name: 'upgrade',
-      about: 'A rolling upgrade of five PoPs, and old personal pages',
+      about: 'A rolling upgrade of five PoPs, and large files between the releases',
       command: 'npm run test:upgrade',
     },
     {

@@ -5,7 +5,6 @@ export const audienceOf = (name: string, deps: Partial<AudienceDeps> = {}): Audi
   new Audience(name, {
     sites: { ofId: () => undefined },
     peers: { connected: () => [] },
-    streams: { speaks: () => true },
     nameOf: () => name,
     isAvoided: () => false,
     ...deps,

@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import * as grpc from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { type Daemon, http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { selfSigned } from '../support/self-signed.ts';
 
@@ -66,8 +65,6 @@ describe.each(['http', 'https'])('gRPC with a client and an origin on %s', (sche
 
   const statusOf = (call: grpc.Call) =>
     new Promise<grpc.StatusObject>((resolve) => call.once('status', resolve));
-  const limit = async () =>
-    (await daemon.rpc<Result<'status'>>('status')).limits.find(({ name }) => name === 'http.grpc');
 
   async function unary(method: string, message = Buffer.from('a'), metadata = new grpc.Metadata()) {
     const { promise: reply, resolve } = Promise.withResolvers<Buffer | undefined>();
@@ -118,14 +115,11 @@ describe.each(['http', 'https'])('gRPC with a client and an origin on %s', (sche
     await expect.poll(metrics).toContain('presage_grpc_calls_total{status="5"} 1');
   });
 
-  it('passes bidirectional calls beyond the limit of origin connections, and counts them', async () => {
-    await expect.poll(limit).toMatchObject({ used: 0 });
+  it('passes bidirectional calls beyond the limit of origin connections', async () => {
     const open = await Promise.all(Array.from({ length: CALLS }, chat));
-    expect(await limit()).toMatchObject({ used: CALLS, rejected: 0 });
     expect((await unary('/t/Echo')).code).toBe(grpc.status.OK);
     for (const { call } of open) call.end();
     for (const { status } of open) expect((await status).code).toBe(grpc.status.OK);
-    await expect.poll(limit).toMatchObject({ used: 0 });
   });
 
   it('passes a status while the client is still sending', async () => {

@@ -246,8 +246,8 @@ describe.runIf(installed('prometheus', 'promtool'))('Prometheus', () => {
   it('has no complaint about any metric', async () => {
     // promtool skips metrics without a sample, such as counters of errors that have not happened.
     const input = (await scrape(secure))
-      // These names contain a type of metric that is not theirs. Releases had them, so they stay.
-      .replace(/^.*(nodejs_active_\w+|summary_bytes)_total.*\n/gm, '')
+      // These names contain a type of metric that is not theirs. They are those of prom-client.
+      .replace(/^.*nodejs_active_\w+_total.*\n/gm, '')
       .replace(/^# TYPE (\w+) (counter|gauge)\n(?!\w)/gm, '$&$1 0\n');
     const { status, stderr } = spawnSync('promtool', ['check', 'metrics'], { input, encoding: 'utf8' });
     expect({ status, stderr }).toEqual({ status: 0, stderr: '' });

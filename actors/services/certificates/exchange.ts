@@ -151,7 +151,7 @@ export class CertificateExchange {
       this.#record(peer, yield* wait(this.#deps.streams.call(peer, CERTIFICATES_PROTOCOL, own, CALL)));
       return true;
     } catch {
-      // Count the peer as lost, so that no order waits for it. A release without this protocol never orders.
+      // Count the peer as lost, so that no order waits for it.
       this.#reports.set(peer, undefined);
       return false;
     }

@@ -107,18 +107,17 @@ export class ThresholdPush implements Policy {
 const THRESHOLD_REQUESTS_MAX = 200;
 
 /** What a threshold would have done, had all replicas arrived immediately. */
-export interface ThresholdOutcome extends Threshold {
+interface ThresholdOutcome extends Threshold {
   /** First requests at a PoP that would have found a replica. */
   readonly saved: number;
   readonly copiedBytes: number;
-  readonly usedBytes: number;
 }
 
 /**
- * The thresholds that would have saved the most first requests from a miss, with at most `budget` bytes of replicas.
- * `limited` replicates the smallest resources first, and `plain` those of any size.
+ * Returns the threshold that would have saved the most first requests from a miss, with at most `budget` bytes of replicas.
+ * It replicates the smallest resources first.
  */
-export function bestThresholds(trace: Trace, budget: number): Record<'limited' | 'plain', ThresholdOutcome> {
+export function bestThreshold(trace: Trace, budget: number): Threshold {
   const { pops, sizes } = trace;
   const requests = new Uint32Array(sizes.length);
   /** For each resource and PoP, the resource's cluster-wide request count at its first request to that PoP. */
@@ -131,9 +130,8 @@ export function bestThresholds(trace: Trace, budget: number): Record<'limited' |
   });
   let candidates = Uint32Array.from(sizes, (_, resource) => resource);
   candidates.sort((a, b) => (sizes[a] ?? 0) - (sizes[b] ?? 0));
-  const none = { requests: THRESHOLD_REQUESTS_MAX, size: 0, saved: 0, copiedBytes: 0, usedBytes: 0 };
-  let limited: ThresholdOutcome = none;
-  let plain: ThresholdOutcome = none;
+  const none = { requests: THRESHOLD_REQUESTS_MAX, size: 0, saved: 0, copiedBytes: 0 };
+  let best: ThresholdOutcome = none;
   for (let threshold = 1; threshold <= THRESHOLD_REQUESTS_MAX; threshold += 1) {
     candidates = candidates.filter((resource) => (requests[resource] ?? 0) >= threshold);
     const outcome = { ...none, requests: threshold };
@@ -143,16 +141,13 @@ export function bestThresholds(trace: Trace, budget: number): Record<'limited' |
       for (let pop = 0; pop < pops; pop += 1) {
         const first = firstAt[resource * pops + pop] ?? 0;
         if (first === 0 || first > threshold) outcome.copiedBytes += size;
-        if (first <= threshold) continue;
-        outcome.saved += 1;
-        outcome.usedBytes += size;
+        if (first > threshold) outcome.saved += 1;
       }
       if (outcome.copiedBytes > budget) break;
-      if (outcome.saved > limited.saved) limited = { ...outcome };
+      if (outcome.saved > best.saved) best = { ...outcome };
     }
-    if (outcome.copiedBytes <= budget && outcome.saved > plain.saved) plain = outcome;
   }
-  return { limited, plain };
+  return best;
 }
 
 /** Index that means there is no further request. */

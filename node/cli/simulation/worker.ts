@@ -2,7 +2,7 @@ import { parentPort, workerData } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
 import { WITHOUT_FORECASTS } from './foresight.ts';
-import { bestThresholds, Oracle, PopularityPush, REACTIVE_POLICIES, ThresholdPush } from './policies.ts';
+import { bestThreshold, Oracle, PopularityPush, REACTIVE_POLICIES, ThresholdPush } from './policies.ts';
 import { PresagePolicy } from './presage.ts';
 import { type Policy, type PolicyOutcome, Replay, type ReplayOptions } from './replay.ts';
 import { withSlices } from './slices.ts';
@@ -48,7 +48,7 @@ function createPolicy(name: string, trace: Trace, budget: number): Policy {
     case WITHOUT_FORECASTS:
       return new PresagePolicy({ hasForecasts: false });
     case 'threshold-push':
-      return new ThresholdPush(trace, bestThresholds(trace, budget).limited);
+      return new ThresholdPush(trace, bestThreshold(trace, budget));
     case 'oracle':
       return new Oracle(trace);
     default: {

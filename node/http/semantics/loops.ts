@@ -13,7 +13,6 @@ export interface LoopNames {
 /** Returns the name of a PoP as it appears in Via and CDN-Loop. */
 export const pseudonymOf = (name: string): string => (/^[\w!#$%&'*+.^`|~-]+$/.test(name) ? name : 'presage');
 
-/** Up to release 0.5.0, a PoP takes `presage; pop=NAME` for its own entry. The id comes first to prevent that. */
 export const loopField = ({ name, loopId }: LoopNames): [string, string] => [
   LOOP_FIELD,
   `presage; id=${loopId}; pop=${pseudonymOf(name)}`,

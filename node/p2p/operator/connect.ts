@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { FULL_SURVEY_CALL, type Survey, withRevocations } from '../../../protocol/admin/operator/calls.ts';
+import { SURVEY_CALL, type Survey, withRevocations } from '../../../protocol/admin/operator/calls.ts';
 import { coded, type PresageError } from '../../../protocol/core/errors.ts';
 import { MEMBERS_FILE, REVOCATIONS_FILE, toPem, writeChanged } from '../../cluster/files.ts';
 import {
@@ -66,7 +66,7 @@ export async function tryLink(
 
 async function saveSurvey({ directory }: OperatorFiles, survey: Survey): Promise<void> {
   const { revocations, forks = [], members } = survey;
-  await writeChanged(join(directory, SURVEY_FILE), toPem('SURVEY', FULL_SURVEY_CALL.reply.encode(survey)));
+  await writeChanged(join(directory, SURVEY_FILE), toPem('SURVEY', SURVEY_CALL.reply.encode(survey)));
   if (revocations && forks.length === 0)
     await writeChanged(join(directory, REVOCATIONS_FILE), toPem('REVOCATIONS', revocations));
   if (members) await writeChanged(join(directory, MEMBERS_FILE), toPem('MEMBERS', members));

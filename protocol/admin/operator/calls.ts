@@ -80,16 +80,13 @@ export const withRevocations = ([revocations, ...forks]: readonly Uint8Array[]):
   forks: forks.slice(0, FORKS_MAX),
 });
 
-/** Like `FULL_SURVEY_CALL`, for earlier releases. They cannot read `forks`. */
+/** Lists the PoPs of the cluster. Every connection of the operator starts with it. Exports contain its reply. */
 export const SURVEY_CALL = operatorCall({
-  name: 'survey',
+  name: 'survey/2',
   role: 'charter',
   request: NOTHING,
   reply: messageCodec('survey', within(PAYLOAD_BYTES, survey)),
 });
-
-/** Lists the PoPs of the cluster. Every connection of the operator starts with it. */
-export const FULL_SURVEY_CALL = operatorCall({ ...SURVEY_CALL, name: 'survey/2' });
 
 /** Delivers a signed revocation list. */
 export const REVOKE_CALL = operatorCall({
@@ -102,7 +99,7 @@ export const REVOKE_CALL = operatorCall({
 const membersReport = record({
   /** Id of the generation in which the PoP has seen its last decision. */
   decided: genesisSchema,
-  /** Names of the PoPs for whose upgrade its newest list waits. */
+  /** Always empty. 0.8.0 expects the field. */
   lacking: rows(popName, SURVEYED_POPS),
 });
 

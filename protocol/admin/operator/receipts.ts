@@ -11,9 +11,9 @@ import { PAYLOAD_BYTES } from './calls.ts';
 // could invent the reply. So the target signs a *receipt*: its outcome, with the hash of the order. The order contains
 // the delivered document and a nonce, so a receipt fits no other call.
 
-/** Prefix of the name of an order that demands a receipt. Earlier releases know no such call. */
+/** Prefix of the name of an order that demands a receipt. */
 export const WITH_RECEIPT = 'receipt:';
-/** The feature by which a release says that it signs receipts. */
+/** The feature without which the commands of 0.8.0 demand no receipt. */
 export const RECEIPTS = 'receipts';
 
 const KIND = {

@@ -78,9 +78,7 @@ export function sumOfRehearsals(all: readonly PopRehearsal[]): Rehearsed {
       pops: same.map(({ pop }) => pop).sort(),
     })),
     doubts: listedDoubts([
-      ...(absent.length > 0
-        ? [`no rehearsal at ${absent.sort().join(', ')}: no reply, or an older release`]
-        : []),
+      ...(absent.length > 0 ? [`no rehearsal at ${absent.sort().join(', ')}: no reply`] : []),
       ...new Set(reports.flatMap(({ doubts }) => doubts)),
     ]),
     cache: [...cache].map(([id, same]) => ({

@@ -54,7 +54,7 @@ export interface Streams {
     request: Request,
     options: CallOptions,
   ): Promise<Reply>;
-  /** Whether a peer speaks any version of a protocol. False if it has never been connected. */
+  /** Whether a peer speaks a protocol that the previous release lacks. False if it has never been connected. */
   speaks(peer: PopId, protocol: StreamProtocol): boolean;
   /** One handler per protocol. A `PresageError` that it throws reaches the caller as `PEER_REFUSED` with its code. */
   handle<Request, Reply>(

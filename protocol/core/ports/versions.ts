@@ -1,4 +1,4 @@
-/** A stream protocol or gossip topic, with the versions of it that this release still speaks. */
+/** A stream protocol or gossip topic, with the version of it that the previous release needs. */
 export interface Versioned<Self> {
   readonly id: string;
   /**
@@ -16,18 +16,13 @@ export const commonVersion = <T extends Versioned<T>>(newest: T, spoken: readonl
   versionsOf(newest).find(({ id }) => spoken.includes(id));
 
 /**
- * Returns the versions in which a broadcast reaches all PoPs that know any. That is the newest one that all of them
- * speak, so that nobody receives a message twice. If there is none, each PoP gets its newest. `audience` has the ids
- * that each PoP speaks; a PoP for which they are unknown is assumed to speak the oldest version.
+ * Returns the version for a broadcast: the newest one that all PoPs speak. `audience` has the ids that each of them
+ * speaks. A PoP that knows no version lowers none.
  */
-export function broadcastVersions<T extends Versioned<T>>(
+export function broadcastVersion<T extends Versioned<T>>(
   newest: T,
-  audience: readonly (readonly string[] | undefined)[],
-): T[] {
-  const versions = versionsOf(newest);
-  const oldest = versions.slice(-1).map(({ id }) => id);
-  const reachable = audience.map((ids) => ids ?? oldest).filter((ids) => commonVersion(newest, ids));
-  const shared = versions.find(({ id }) => reachable.every((ids) => ids.includes(id)));
-  if (shared) return [shared];
-  return versions.filter((version) => reachable.some((ids) => commonVersion(newest, ids) === version));
+  audience: readonly (readonly string[])[],
+): T {
+  const readers = audience.filter((ids) => commonVersion(newest, ids));
+  return versionsOf(newest).find(({ id }) => readers.every((ids) => ids.includes(id))) ?? newest;
 }

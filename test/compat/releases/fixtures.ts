@@ -6,6 +6,12 @@ export const FIXTURES = join(import.meta.dirname, 'fixtures');
 
 export const RELEASES: readonly string[] = existsSync(FIXTURES) ? readdirSync(FIXTURES) : [];
 
+/** The whole hash of the previous release, because a shallow clone can fetch a commit only by that. */
+export const LATEST = '8201971157cacc6d66ec15bca93e074b80821e8b';
+
+/** The folder of the previous release, which alone has `surface.txt` and `formats.json`. */
+export const PREVIOUS = LATEST.slice(0, 7);
+
 export const pathOf = (release: string, file: string): string => join(FIXTURES, release, file);
 
 export const readFixture = (release: string, file: string): string =>

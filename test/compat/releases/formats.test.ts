@@ -1,40 +1,84 @@
-import { existsSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { execute } from '../../support/package.ts';
-import { pathOf, RELEASES, readFixture } from './fixtures.ts';
+import { missingProtocols, OPTIONAL, PROTOCOLS, TOPICS } from '../../../node/p2p/network/protocols.ts';
+import { commonVersion } from '../../../protocol/core/ports/versions.ts';
+import { execute, ROOT } from '../../support/package.ts';
+import { FIXTURES, PREVIOUS, readFixture } from './fixtures.ts';
 import type { Formats } from './formats.ts';
 
 const ADVICE =
   'has changed under the same version; see "Change a format or a protocol" in docs/project/contributing.md';
 
-/** Every release asks whether a peer speaks these, and goes to the origin directly if it does not. */
-const RETIRED = /^\/presage\/(?:shield|origin-time)\/[12] /;
+/** Ids that the previous release looks for in a profile, although it speaks a newer version. */
+const LOOKED_FOR: Readonly<Record<string, readonly string[]>> = { '8201971': ['/presage/shield/4'] };
+/** Ids that the previous release only answers, for still older ones. */
+const NEVER_CALLED: Readonly<Record<string, readonly string[]>> = { '8201971': ['/presage/claim/1'] };
 
-let today: Formats;
-beforeAll(async () => {
-  const { stdout } = await execute(process.execPath, [join(import.meta.dirname, 'print-formats.ts')]);
-  today = JSON.parse(stdout);
+const { schemas, samples }: Formats = JSON.parse(readFixture(PREVIOUS, 'formats.json'));
+const idOf = (name: string): string => name.split(' ')[0] ?? '';
+const spoken = [...new Set(Object.keys(schemas).map(idOf))];
+
+/** Whether the previous release uses an id with its own kind. Its formats list the newest version first. */
+const isNeeded = (id: string): boolean =>
+  LOOKED_FOR[PREVIOUS]?.includes(id) ||
+  (!NEVER_CALLED[PREVIOUS]?.includes(id) &&
+    spoken.find((other) => other.replace(/\d+$/, '') === id.replace(/\d+$/, '')) === id);
+
+describe('The formats of the previous release', () => {
+  let today: Formats;
+  beforeAll(async () => {
+    const { stdout } = await execute(process.execPath, [join(import.meta.dirname, 'print-formats.ts')]);
+    today = JSON.parse(stdout);
+  });
+
+  const needed = Object.entries(schemas).filter(([name]) => isNeeded(idOf(name)));
+  it.each(needed)('%s is still spoken, with the same schema', (name, schema) => {
+    expect(Object.keys(today.schemas), 'PoPs of that release need it').toContain(name);
+    expect(today.schemas[name], `${name} ${ADVICE}`).toEqual(schema);
+  });
+
+  it('encode the same values as before, unless their version has changed', () => {
+    const unchanged = Object.keys(samples).filter((name) => name in today.samples);
+    expect(unchanged).not.toEqual([]);
+    for (const name of unchanged)
+      expect
+        .soft(today.samples[name], `${name} ${ADVICE}`)
+        .toEqual(expect.arrayContaining([...samples[name]!]));
+  });
+
+  it('let it take part', () => {
+    expect(missingProtocols({ protocols: spoken }), 'keep it in `older`, or list it in OPTIONAL').toEqual([]);
+  });
 });
 
-describe.each(RELEASES.filter((release) => existsSync(pathOf(release, 'formats.json'))))(
-  'The formats of %s',
-  (release) => {
-    const { schemas, samples }: Formats = JSON.parse(readFixture(release, 'formats.json'));
+describe('Code for older releases', () => {
+  it('speaks no version that the previous release does not need', () => {
+    const older = [...PROTOCOLS, ...TOPICS].flatMap((one) => one.older?.map(({ id }) => id) ?? []);
+    expect(older.filter((id) => !isNeeded(id))).toEqual([]);
+  });
 
-    const needed = Object.entries(schemas).filter(([name]) => !RETIRED.test(name));
-    it.each(needed)('%s is still spoken, with the same schema', (name, schema) => {
-      expect(Object.keys(today.schemas), 'PoPs of this release need it').toContain(name);
-      expect(today.schemas[name], `${name} ${ADVICE}`).toEqual(schema);
-    });
+  it('treats nothing as optional that the previous release speaks', () => {
+    expect(OPTIONAL.filter((one) => commonVersion(one, spoken)).map(({ id }) => id)).toEqual([]);
+  });
 
-    it('encode the same values as before, unless their version has changed', () => {
-      const unchanged = Object.keys(samples).filter((name) => name in today.samples);
-      expect(unchanged).not.toEqual([]);
-      for (const name of unchanged)
-        expect
-          .soft(today.samples[name], `${name} ${ADVICE}`)
-          .toEqual(expect.arrayContaining([...samples[name]!]));
-    });
-  },
-);
+  it('asks only whether a peer speaks what the previous release lacks', async () => {
+    const files = globSync('{actors,forecasting,node,protocol}/**/*.ts', { cwd: ROOT });
+    const sources = files.map((file) => ({ file, code: readFileSync(join(ROOT, file), 'utf8') }));
+    const gate = /\.speaks\([^,()]+,\s*([A-Z][A-Z\d_]+)|protocols\.includes\(([A-Z][A-Z\d_]+)\.id/g;
+    const expired: string[] = [];
+    for (const { file, code } of sources)
+      for (const [, asked, listed] of code.matchAll(gate)) {
+        const name = asked ?? listed ?? '';
+        const home = sources.find((one) => one.code.includes(`export const ${name} `));
+        if (!home || commonVersion((await import(join(ROOT, home.file)))[name], spoken))
+          expired.push(`${file}: ${name}`);
+      }
+    expect(expired).toEqual([]);
+  });
+
+  it('keeps only the stored state of earlier releases', () => {
+    const files = globSync('*/{formats.json,surface.txt}', { cwd: FIXTURES });
+    expect(files.filter((file) => !file.startsWith(PREVIOUS))).toEqual([]);
+  });
+});

@@ -12,7 +12,7 @@ import { decodeState } from '../../../protocol/consensus/decision/state-codec.ts
 import { encode } from '../../../protocol/core/wire/codec.ts';
 import { PurgeSet } from '../../../protocol/purge/invalidation/purge-set.ts';
 import { readNotice } from '../../../protocol/purge/notices/notice.ts';
-import { REPLICA_OFFER, REPLICA_OFFER_7 } from '../../../protocol/replication/messages.ts';
+import { REPLICA_OFFER } from '../../../protocol/replication/messages.ts';
 import { DrainNotices } from '../../../protocol/routing/drains.ts';
 import { TextRecords } from '../../../protocol/routing/text-record.ts';
 import { TARGETS } from '../../fuzz/targets.ts';
@@ -106,10 +106,6 @@ function decoders(): [string, Decode][] {
     ]),
     // These travel as byte strings in other messages.
     [`${protocol('replica')} offer`, REPLICA_OFFER.decode],
-    ['/presage/replica/10 offer', REPLICA_OFFER.decode],
-    ['/presage/replica/9 offer', REPLICA_OFFER.decode],
-    ['/presage/replica/8 offer', REPLICA_OFFER.decode],
-    ['/presage/replica/7 offer', REPLICA_OFFER_7.decode],
     [`${topic('notices')} notice`, (bytes) => readNotice([bytes, new Uint8Array()], new Map())],
     ...kinds.map((kind): [string, Decode] => [
       `${topic('notices')} ${kind.name}`,

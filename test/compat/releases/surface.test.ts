@@ -1,37 +1,31 @@
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { flagOf, variableOf } from '../../../node/config/keys.ts';
-import { RETIRED_KEYS } from '../../../node/config/retired.ts';
 import { scratch } from '../../e2e/daemon.ts';
 import { freePort } from '../../support/ports.ts';
-import { RELEASES, readFixture } from './fixtures.ts';
+import { PREVIOUS, readFixture } from './fixtures.ts';
 import { openOrigin } from './origin.ts';
 import { TODAY } from './program.ts';
 import { createOperator, flagsOf } from './state.ts';
 import { addCommands, addDaemon, addDeclared, addMetrics, Surface } from './surface.ts';
 
-/** Differences from a release that break no program, with the reason for each. */
-const HARMLESS: Readonly<Record<string, readonly RegExp[]>> = {
-  '429bf85': [
-    // No call could reach these positions: it had to give url, tag and prefix first, and only one was allowed.
-    /^position purge\((soft|wait|timeoutMs)\) /,
-    // Without a sample, the release reported an error of 0 and a coverage of 1, which was wrong.
-    /^result accuracy\.forecasts\[\]\..* can now be null$/,
-  ],
-};
+/** Returns the names in the first column of the table "Removed" in the newest section of the changelog. */
+function removedNames(): string[] {
+  const [, newest = ''] = readFileSync(join(TODAY.root, 'CHANGELOG.md'), 'utf8').split(/^## /m);
+  const table = /^### Removed\n[^#]*/m.exec(newest)?.[0] ?? '';
+  const cells = table.match(/^\|[^|]*/gm) ?? [];
+  return cells.flatMap((cell) => [...cell.matchAll(/`(.+?)`/g)].map(([, name = '']) => name));
+}
 
-/** Adds the retired keys, which the help and `presage config` omit. */
-async function addRetiredKeys(surface: Surface): Promise<void> {
-  for (const key of Object.keys(RETIRED_KEYS)) {
-    surface.add(`key ${key}`);
-    surface.add(`variable ${variableOf(key)}`);
-    for (const command of ['start', 'config', 'doctor']) {
-      // The unknown option keeps the command from running.
-      const { err } = await TODAY.run([command, `--${flagOf(key)}`, '1', '--unknown']);
-      if (err.includes("unknown option '--unknown'"))
-        surface.add(`flag presage ${command} --${flagOf(key)}`, 'value');
-    }
-  }
+/** Whether a break concerns `name`: a key with its flag and variable, a metric, or a field with all below it. */
+function concerns(name: string, found: string): boolean {
+  const [, subject = ''] = /^\w+ (.*) is gone$/.exec(found) ?? [];
+  const path = subject
+    .replaceAll('[]', '')
+    .replace(/ \$/, '')
+    .replace(/^presage \w+ --/, '');
+  return [name, flagOf(name), variableOf(name)].includes(path) || path.startsWith(`${name}.`);
 }
 
 describe('The surface of this checkout', () => {
@@ -48,7 +42,6 @@ describe('The surface of this checkout', () => {
       await addCommands(today, TODAY, operator, await createOperator(TODAY, operator, port));
       await addDaemon(today, TODAY, pop);
       await addMetrics(today, pop);
-      await addRetiredKeys(today);
       addDeclared(today, TODAY);
     } finally {
       await pop.stop();
@@ -56,9 +49,10 @@ describe('The surface of this checkout', () => {
     }
   });
 
-  it.each(RELEASES)('has all that %s had', (release) => {
-    const breaks = Surface.parse(readFixture(release, 'surface.txt')).breaksIn(today);
-    expect(breaks.filter((one) => !HARMLESS[release]?.some((known) => known.test(one)))).toEqual([]);
+  it('has all that the previous release had, except what the changelog names as removed', () => {
+    const removed = removedNames();
+    const breaks = Surface.parse(readFixture(PREVIOUS, 'surface.txt')).breaksIn(today);
+    expect(breaks.filter((found) => !removed.some((name) => concerns(name, found)))).toEqual([]);
   });
 });
 

@@ -1,4 +1,4 @@
-import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { JsonSchema } from '../../../node/admin/rpc/openrpc.ts';
 import { type Daemon, http } from '../../e2e/daemon.ts';
@@ -200,34 +200,16 @@ export async function addEvents(surface: Surface, pop: Daemon): Promise<void> {
       if (field !== 'at') surface.add(`event ${type}.${field}`);
 }
 
-const METRIC_TYPES: Readonly<Record<string, string>> = {
-  count: 'counter',
-  gauge: 'gauge',
-  observe: 'histogram',
-};
-
 /** Adds the metrics and events that the sources name. A PoP shows many of them only when something happens. */
 export function addDeclared(surface: Surface, { root }: Program): void {
-  const read = (path: string) => (existsSync(join(root, path)) ? readFileSync(join(root, path), 'utf8') : '');
-  const metricsPage = read('docs/reference/metrics.md') || read('docs/metrics.md');
+  const read = (path: string) => readFileSync(join(root, path), 'utf8');
+  const metricsPage = read('docs/reference/metrics.md');
   for (const [, name, type = '', labels = ''] of metricsPage.matchAll(/^\| `(\w+)` \| (\w+) \|(.*?)\|/gm))
     surface.add(`metric ${name}`, type, ...[...labels.matchAll(/\w+/g)].map(([label]) => `{${label}}`));
   const events =
-    /^export interface EventData \{$(.*?)^\}/ms.exec(
-      read('protocol/core/ports/events.ts') || read('protocol/ports/events.ts'),
-    )?.[1] ?? '';
+    /^export interface EventData \{$(.*?)^\}/ms.exec(read('protocol/core/ports/events.ts'))?.[1] ?? '';
   for (const declaration of events.split(/^ {2}readonly /m).slice(1)) {
     const type = /[\w-]+/.exec(declaration)?.[0];
     for (const [, field] of declaration.matchAll(/readonly (\w+):/g)) surface.add(`event ${type}.${field}`);
   }
-  if (metricsPage !== '') return;
-  // The first release has no list of its metrics.
-  for (const folder of ['actors', 'forecasting', 'node'])
-    for (const file of readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' })) {
-      const code = file.endsWith('.ts') ? read(join(folder, file)) : '';
-      for (const [, use = '', name] of code.matchAll(
-        /metrics\??\.(count|gauge|observe)\(\s*'(?:presage_)?(\w+)'/g,
-      ))
-        surface.add(`metric presage_${name}`, METRIC_TYPES[use] ?? use);
-    }
 }

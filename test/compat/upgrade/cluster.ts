@@ -61,12 +61,12 @@ export class Cluster {
   }
 
   /** Signs a charter with more keys for its site. Returns the JSON output of the command. */
-  async sign(root: string, version: number, site: object = {}, ...flags: string[]): Promise<string> {
+  async sign(root: string, version: number, site: object = {}): Promise<string> {
     const file = join(this.operator, 'charter.toml');
     const sites = [{ id: 'www', hosts: [HOST], origin: this.#origin, zone: 'cdn.test', ...site }];
     const regions = [...this.#names];
     writeFileSync(file, stringify({ version, epoch: '2s', regions, defaultRegion: regions.at(-1), sites }));
-    return this.#keys(root, 'charter', file, '--json', ...flags);
+    return this.#keys(root, 'charter', file, '--json');
   }
 
   installCharter({ directory }: Pick<Pop, 'directory'>): void {
@@ -74,10 +74,7 @@ export class Cluster {
   }
 
   /** Starts each PoP with the release at the same position in `roots`. */
-  async start(
-    roots: readonly string[],
-    { transferPort = (_root: string): boolean => true, flags = (_pop: number): string[] => [] } = {},
-  ): Promise<void> {
+  async start(roots: readonly string[], { flags = (_pop: number): string[] => [] } = {}): Promise<void> {
     const started = this.#names.map(async (name, index) => {
       const address = `127.0.0.${11 + index}`;
       const directory = join(this.#directory, name);
@@ -92,7 +89,7 @@ export class Cluster {
         p2p: {
           listen: [`/ip4/${address}/tcp/${p2p}`],
           bootstrap: this.#names.map((_, other) => `/ip4/127.0.0.${11 + other}/tcp/${p2p}`),
-          ...(transferPort(root) && { transfer: `${address}:${transfer}` }),
+          transfer: `${address}:${transfer}`,
         },
         cluster: {
           key: join(this.operator, `${name}.key`),

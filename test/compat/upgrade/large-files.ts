@@ -4,12 +4,11 @@ import { FileOrigin, MIB } from '../../support/file-origin.ts';
 import { CHECKOUT, Cluster, type Pop, statusOf } from './cluster.ts';
 import type { Report } from './report.ts';
 
-/** 0.7.0 stores a file of this size in one piece, and other releases slice it. */
 const FILE = randomBytes(12 * MIB);
 /** Some of them have their parent at each PoP. */
 const COPIES = [1, 2, 3, 4];
 
-/** Checks that large files pass between the releases in either form, and stay hits after the upgrade. */
+/** Checks that large files pass between the releases, and stay hits after the upgrade. */
 export async function largeFiles(old: string, directory: string, report: Report): Promise<void> {
   const origin = new FileOrigin();
   origin.isStreaming = true;

@@ -3,7 +3,7 @@ import { Resolver } from 'node:dns/promises';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
-import { CHECKOUT, Cluster, HOST, run, statusOf } from './cluster.ts';
+import { CHECKOUT, Cluster, HOST, type Pop, run, statusOf } from './cluster.ts';
 import type { Origin } from './load.ts';
 import type { Report } from './report.ts';
 
@@ -11,7 +11,7 @@ import type { Report } from './report.ts';
 export async function leftBehind(old: string, directory: string, origin: Origin, report: Report) {
   const cluster = new Cluster(directory, origin.url, 4);
   await cluster.found(old);
-  await cluster.start([CHECKOUT, CHECKOUT, CHECKOUT, old], { transferPort: (root) => root === CHECKOUT });
+  await cluster.start([CHECKOUT, CHECKOUT, CHECKOUT, old]);
   const current = cluster.pops.slice(0, -1);
   const [first, behind] = [cluster.pops[0]!, cluster.pops.at(-1)!];
   const problem = `${behind.name} cannot follow the cluster`;
@@ -24,6 +24,13 @@ export async function leftBehind(old: string, directory: string, origin: Origin,
     ),
   );
   report.quote((await statusOf(first)).lacks);
+
+  await report.eventually('it reports that itself, and uses none of the others', async () => {
+    const { lacks, peers } = await statusOf(behind);
+    const isNamed = ({ name }: Pop) => lacks.some((lack) => lack.startsWith(`${name} cannot follow`));
+    return peers.connected === 0 && current.every(isNamed);
+  });
+  report.quote((await statusOf(behind)).lacks);
 
   const resolver = await refusingResolver();
   const doctor = await run(CHECKOUT, [

@@ -50,8 +50,7 @@ export async function rollingUpgrade(
   try {
     for (const pop of pops) {
       await load.untilPurged(MIXED_PURGES);
-      if (pop === pops[1]) await signFeature(cluster, report);
-      if (pop === pops.at(-1)) await checkWithheld(pops, report);
+      if (pop === pops[1]) await signCharter(cluster);
       await collectErrors(pop);
       load.stopping.add(pop);
       load.away.add(pop);
@@ -67,7 +66,7 @@ export async function rollingUpgrade(
       load.away.delete(pop);
       report.step(`${pop.name} runs ${(await statusOf(pop)).version}, and all decide the same`);
     }
-    await report.eventually('the new key of the charter takes effect after the last upgrade', async () =>
+    await report.eventually('all PoPs have the charter that was signed during the upgrade', async () =>
       (await Promise.all(pops.map(statusOf))).every(
         ({ agreement, lacks }) =>
           agreement?.charterVersion === 2 && !lacks.some((lack) => /charter/.test(lack)),
@@ -105,45 +104,10 @@ async function decideTogether(pops: readonly Pop[]): Promise<void> {
   });
 }
 
-/** Gives the only upgraded PoP a charter that needs a feature. */
-async function signFeature(cluster: Cluster, report: Report): Promise<void> {
-  const [first, ...others] = cluster.pops as [Pop, ...Pop[]];
-  const signed = await cluster.sign(
-    CHECKOUT,
-    2,
-    { rules: [{ path: ['/unused/*'], harmlessHeaders: ['want-digest'] }] },
-    '--data-dir',
-    first.daemon.dataDir,
-  );
-  const named = String(JSON.parse(signed).unreadableBy);
-  const behind = await unableToRead(first);
-  report.check(
-    `keys charter names the PoPs that cannot read a new key: ${named || 'none'}`,
-    named === String(behind),
-  );
-  report.check(
-    'the upgraded PoP is not among them',
-    behind.every((name) => others.some((pop) => pop.name === name)),
-  );
+/** Gives the only upgraded PoP a new charter. */
+async function signCharter(cluster: Cluster): Promise<void> {
+  const [first] = cluster.pops as [Pop];
+  await cluster.sign(CHECKOUT, 2, { rules: [{ path: ['/unused/*'], harmlessHeaders: ['want-digest'] }] });
   cluster.installCharter(first);
   first.daemon.process.kill('SIGHUP');
-}
-
-async function checkWithheld(pops: readonly Pop[], report: Report): Promise<void> {
-  const behind = await unableToRead(pops[0]!);
-  // Later releases read the key.
-  if (behind.length === 0) return;
-  const { agreement, lacks } = await statusOf(pops[0]!);
-  const reason = lacks.find((lack) => lack.includes(`${behind.join(', ')} cannot read`));
-  report.check(
-    `the charter waits for the last old PoP: ${reason}`,
-    agreement?.charterVersion === 1 && !!reason,
-  );
-}
-
-async function unableToRead({ daemon }: Pop): Promise<string[]> {
-  const { peers } = await daemon.rpc<Result<'peers'>>('peers');
-  return peers
-    .filter((peer) => !peer.charterFeatures?.includes('rules.harmlessHeaders'))
-    .map(({ name }) => name);
 }

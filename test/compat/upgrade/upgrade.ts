@@ -3,33 +3,23 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { LATEST } from '../releases/fixtures.ts';
 import { CHECKOUT } from './cluster.ts';
 import { largeFiles } from './large-files.ts';
-import { personalPages } from './leaks.ts';
 import { leftBehind } from './left-behind.ts';
 import { startOrigin } from './load.ts';
 import { Report } from './report.ts';
 import { rollingUpgrade } from './rolling.ts';
 
-/** The first release that works in one cluster with later ones. */
-const FIRST_COMPATIBLE = 'a4e6b54';
-/** The whole hash, because a shallow clone can fetch a commit only by that. */
-const LATEST = '8201971157cacc6d66ec15bca93e074b80821e8b';
 const USAGE = `Usage: npm run test:upgrade -- [COMMIT] [--short]
 
-Upgrades five PoPs from COMMIT [${LATEST.slice(0, 8)}] to this checkout, one at a time, under load with purges, and checks
-that personal pages which COMMIT has stored are not served afterwards. For a commit before ${FIRST_COMPATIBLE}, checks that the
-cluster reports a PoP of it instead. Needs Linux, git, tar and the npm registry.
+Upgrades five PoPs from COMMIT [${LATEST.slice(0, 8)}] to this checkout, one at a time, under load with purges. For another commit,
+checks that one PoP of it and three of the checkout all report that they do not work together. Needs Linux, git, tar and the npm registry.
 
-  --short  Upgrades three PoPs, and leaves out the personal pages and the large files`;
+  --short  Upgrades three PoPs, and leaves out the large files`;
 
 const execute = promisify(execFile);
 const git = (...args: string[]) => execute('git', args, { cwd: CHECKOUT });
-const succeeds = (running: Promise<unknown>) =>
-  running.then(
-    () => true,
-    () => false,
-  );
 
 const isShort = process.argv.includes('--short');
 const [commit = LATEST, ...surplus] = process.argv.slice(2).filter((word) => word !== '--short');
@@ -59,13 +49,11 @@ await git('archive', '--output', `${old}.tar`, commit);
 await execute('tar', ['--extract', '--file', `${old}.tar`, '--directory', old]);
 await execute('npm', ['ci', '--omit=dev', '--prefer-offline', '--no-audit', '--no-fund'], { cwd: old });
 
-const isCompatible =
-  commit === LATEST || (await succeeds(git('merge-base', '--is-ancestor', FIRST_COMPATIBLE, commit)));
+const hash = (await git('rev-parse', `${commit}^{commit}`)).stdout.trim();
 const origin = await startOrigin();
 try {
-  if (isCompatible && !isShort) await personalPages(old, mkdtempSync(join(directory, 'personal-')), report);
-  if (commit === LATEST && !isShort) await largeFiles(old, mkdtempSync(join(directory, 'large-')), report);
-  if (isCompatible) await rollingUpgrade(old, directory, origin, report, isShort ? 3 : 5);
+  if (hash === LATEST && !isShort) await largeFiles(old, mkdtempSync(join(directory, 'large-')), report);
+  if (hash === LATEST) await rollingUpgrade(old, directory, origin, report, isShort ? 3 : 5);
   else await leftBehind(old, directory, origin, report);
 } catch (error) {
   report.check(String(error), false);

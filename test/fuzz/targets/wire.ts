@@ -90,6 +90,7 @@ const agreement: ConsensusMessage[] = [
 
 const purges = new PurgeSet({ self: one.pop, secretOf: () => new Uint8Array(32) });
 const [purge] = purges.purgesFor('shop' as SiteId, { kind: 'prefix', prefix: 'shop.example/' }, true);
+const PROFILE = { release: '1.0.0', protocols: [], features: [] };
 const notice = signNotice({ issuer: one.pop, seq: 12, body: purge! }, purges, noticeSigner(one.key));
 const ids = ['00'.repeat(8), '11'.repeat(8)];
 const noticeReplies: NoticesReply[] = [
@@ -501,6 +502,7 @@ export const wireTargets: readonly Target[] = [
     name: 'admission',
     shape,
     seeds: [encode([0, one.signed]), encode([1]), encode([2, 'ADMIT_EXPIRED'])],
-    run: (input) => admission('listener', other.signed, certificateOf).receive(input).accepted?.name,
+    run: (input) =>
+      admission('listener', other.signed, certificateOf, () => PROFILE).receive(input).accepted?.name,
   },
 ];

@@ -60,7 +60,7 @@ export class DocumentCluster {
   readonly profiles = new Map<PopId, Profile>();
   readonly #files = new Map<string, PopFiles>();
   readonly #handlers = new Map<PopId, Map<string, CallHandler<Uint8Array, Uint8Array>>>();
-  /** Whether the PoPs compare their documents. Otherwise, they are like releases that only fetch decided ones. */
+  /** Whether the PoPs compare their documents. Otherwise, they only fetch decided ones. */
   spreads = false;
   readonly #running = new Set<DocumentPop>();
 
@@ -148,9 +148,8 @@ export class DocumentCluster {
         documents.revocations.learned(list);
       },
       {
-        peers,
+        peers: { ...peers, connected: () => [...this.profiles.keys()] },
         known: () => [...this.profiles.keys()],
-        isLinked: (pop) => this.profiles.has(pop),
         profileOf: (pop) => this.profiles.get(pop),
         reach: async () => undefined,
       },
@@ -180,22 +179,16 @@ export class DocumentCluster {
   }
 
   #streams(self: PopId): Streams {
-    return typedStreams(
-      {
-        call: async (peer, { id }, request) => {
-          const answer = this.#handlers.get(peer)?.get(id);
-          if (!answer) throw new PresageError('PEER_UNKNOWN');
-          const honest = await answer(self, request, new AbortController().signal, async () => undefined);
-          return this.lies.get(peer)?.(honest) ?? honest;
-        },
-        handle: ({ id }, handler) => {
-          this.#handlers.set(self, new Map(this.#handlers.get(self)).set(id, handler));
-        },
+    return typedStreams({
+      call: async (peer, { id }, request) => {
+        const answer = this.#handlers.get(peer)?.get(id);
+        if (!answer || !(this.spreads || id === DOCUMENT_PROTOCOL.id)) throw new PresageError('PEER_UNKNOWN');
+        const honest = await answer(self, request, new AbortController().signal, async () => undefined);
+        return this.lies.get(peer)?.(honest) ?? honest;
       },
-      {
-        connect: async (_peer, { deadlineMs }) => deadlineMs,
-        speaks: (_peer, id) => this.spreads || id === DOCUMENT_PROTOCOL.id,
+      handle: ({ id }, handler) => {
+        this.#handlers.set(self, new Map(this.#handlers.get(self)).set(id, handler));
       },
-    );
+    });
   }
 }

@@ -128,7 +128,6 @@ beforeAll(async () => {
       maxObjectBytes: 1_000_000,
       offers: new OfferValidator({
         ...shared,
-        streams,
         sites: new Sites({ sites: [site] }),
         audience,
         nameOf: () => 'hostile',

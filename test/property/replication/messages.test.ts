@@ -137,7 +137,7 @@ describe('Replica message codec', () => {
           const fetchOnBehalf = { key: 'a/b' as ResourceKey, site: 's' as SiteId };
           const request = { key16: key, variant, fetchOnBehalf, damaged, arriving: true, maxAgeMs: 8_000 };
           expect(REPLICA_PROTOCOL.request.decode(REPLICA_PROTOCOL.request.encode([request]))).toEqual([
-            { ...request, acceptsZstd: true },
+            request,
           ]);
           expect(
             NAME_PROTOCOL.reply.decode(NAME_PROTOCOL.reply.encode([[key, 'a/b' as ResourceKey]])),

@@ -19,7 +19,7 @@ it('enters an unused replica as a cost, and its first use as the miss that it re
   await cluster.warm('first');
   const before = await gain();
   expect(before.summary).toBe('Nothing was gained, because nothing was replicated ahead of a request.');
-  // This PoP runs no monitor, like one whose release lacks the protocol.
+  // This PoP runs no monitor.
   expect(before.unreachable).toEqual([`pop-${NEIGHBOR}`]);
   expect(before.total.waitMs).toBeGreaterThanOrEqual(2 * (ORIGIN_MS[NEAR]! + ORIGIN_MS[FAR]!));
 

@@ -259,9 +259,11 @@ it('does not count a PoP that knows no films, and holds the playlist', async () 
   } as const;
   vi.spyOn(ReplicationLog.prototype, 'describe').mockResolvedValueOnce(report).mockResolvedValueOnce(report);
   const { announcements } = await cluster.finish(announceList.call({}, near, CALL));
-  expect(announcements).toMatchObject([{ readyAt: 1, obstacle: expect.stringContaining('older release') }]);
+  expect(announcements).toMatchObject([
+    { readyAt: 1, obstacle: expect.stringContaining('only the playlist') },
+  ]);
   vi.spyOn(ReplicationLog.prototype, 'describe').mockResolvedValue(report);
-  expect(await upcoming()).toEqual([expect.stringMatching(/Ready at 0 of 3 PoPs.*older release/)]);
+  expect(await upcoming()).toEqual([expect.stringMatching(/Ready at 0 of 3 PoPs.*only the playlist/)]);
 });
 
 it('has gain count no lone master playlist as ready', async () => {

@@ -1,7 +1,7 @@
 import { signTable } from '../../../node/cli/apply/signer.ts';
 import type { CharterKey } from '../../../node/cluster/charter-keys.ts';
 import { charterFromTable } from '../../../node/cluster/charter-toml.ts';
-import { FULL_SURVEY_CALL, type OperatorCall } from '../../../protocol/admin/operator/calls.ts';
+import { type OperatorCall, SURVEY_CALL } from '../../../protocol/admin/operator/calls.ts';
 import { COMMIT_CALL, HISTORY_CALL, STANDING_CALL } from '../../../protocol/admin/operator/change-calls.ts';
 import { OUTCOME } from '../../../protocol/admin/operator/orders.ts';
 import { type SignedCharter, termsOf } from '../../../protocol/cluster/charter/document.ts';
@@ -65,7 +65,7 @@ export const liesIn = ({ machines }: Fleet) =>
       version: LAST_VERSION,
       seen: LAST_VERSION,
     })),
-    'knows no other PoP': altering(FULL_SURVEY_CALL, ({ pops }) => ({
+    'knows no other PoP': altering(SURVEY_CALL, ({ pops }) => ({
       pops: pops.slice(0, 1),
       revocations: undefined,
     })),

@@ -28,7 +28,7 @@ const MUTATIONS: readonly (readonly [name: string, check: string, seed: number, 
     'the agreement never restarts',
     'recovery',
     1,
-    () => vi.spyOn(Members.prototype, 'release').mockReturnValue(),
+    () => vi.spyOn(Members.prototype, 'consider').mockResolvedValue(),
   ],
   [
     'a purge does not wait for expired PoPs',

@@ -102,7 +102,7 @@ describe('presage apply', () => {
     const signer = { ...charterKey('ci'), known: (await fleet.finish(apply.connect())).survey };
     const throughA = { signer, reaches: (machine: Machine) => machine === a };
     apply.liars.set(a, lies['knows no other PoP']);
-    expect(await block(['x', 'y'], throughA)).toMatchObject({ acknowledged: { length: 3 }, unverified: [] });
+    expect(await block(['x', 'y'], throughA)).toMatchObject({ acknowledged: { length: 3 } });
     apply.liars.set(a, lies['acknowledges for everybody']);
     const forged = { reason: expect.stringContaining('forged') };
     expect(await block(['x', 'y', 'z'], throughA)).toMatchObject({

@@ -390,13 +390,12 @@ describe('A cluster with every feature', () => {
     ]);
   });
 
-  it('uses each protocol and topic, except those for older PoPs, clearing fronts, the operator and tokens', () => {
+  it('uses each protocol and topic, except those for fetching documents, clearing fronts, the operator and tokens', () => {
     const unused = [...PROTOCOLS, ...TOPICS]
       .map(({ name }) => name)
       .filter((name) => !heard.allowed.has(name));
     expect(unused.sort()).toEqual([
       'charter',
-      'claim',
       'clearance',
       'farewell',
       'generation',

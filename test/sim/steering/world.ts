@@ -206,7 +206,7 @@ export class SteeredCluster {
         watch: () => () => undefined,
       },
       gossip: typedGossip({
-        subscribe: (topic, receive) => void (topic.older && Object.assign(pop, { receive })),
+        subscribe: (topic, receive) => void (topic.name === 'routing' && Object.assign(pop, { receive })),
         publish: async (_, bytes) => {
           for (const other of linked())
             if (pop.isRunning && this.#random.float() >= loss)

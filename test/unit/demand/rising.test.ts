@@ -1,8 +1,6 @@
 import { expect, test } from 'vitest';
-import { directTopic } from '../../../node/p2p/network/broadcast.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { rendezvous } from '../../../protocol/core/math/rendezvous.ts';
-import { broadcastVersions, versionsOf } from '../../../protocol/core/ports/versions.ts';
 import { BURST_REPORTS_MAX, BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
 
 const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;
@@ -14,14 +12,6 @@ test('burst reports survive encoding, up to the limit per message', () => {
   expect(decode(encoded)).toEqual(reports.slice(0, BURST_REPORTS_MAX));
   expect(encoded.length).toBeLessThanOrEqual(maxBytes);
   expect(() => decode(encoded.slice(1))).toThrowError(/./);
-});
-
-test('burst reports bypass gossipsub only if no PoP would drop them', () => {
-  const bypasses = (...audience: string[][]) =>
-    broadcastVersions(BURST_TOPIC, audience).map(({ id }) => directTopic(id) !== undefined);
-  const today = versionsOf(BURST_TOPIC).map(({ id }) => id);
-  expect(bypasses(today, today)).toEqual([true]);
-  expect(bypasses(today, ['rising/1'])).toEqual([false]);
 });
 
 test('rendezvous spreads keys evenly and moves only those of a removed candidate', () => {

@@ -114,10 +114,10 @@ describe('The name servers of a zone', () => {
     },
     reported,
   });
-  const answers = (otherServers: string[] | undefined, name: string, type: string, deniesNames = false) => {
+  const answers = (otherServers: string[] | undefined, name: string, type: string) => {
     const servers = nameServersOf([
       member('fra1', '192.0.2.7', ['192.0.2.7']),
-      { ...member('ams1', '192.0.2.8', otherServers), deniesNames },
+      member('ams1', '192.0.2.8', otherServers),
     ]);
     return createWorld({ zones: [{ name: 'cdn.example.', site: shop, servers }] })
       .ask(name, type)
@@ -135,9 +135,5 @@ describe('The name servers of a zone', () => {
 
   it('include a PoP that has been down since the start of this one', () => {
     expect(answers(undefined, 'cdn.example', 'NS')).toEqual(['ams1.ns.cdn.example', 'fra1.ns.cdn.example']);
-  });
-
-  it('keep their old names while an older release serves the zone', () => {
-    expect(answers(undefined, 'cdn.example', 'NS', true)).toEqual(['ns1.cdn.example', 'ns2.cdn.example']);
   });
 });

@@ -17,7 +17,7 @@ const MIB = 1 << 20;
 const OTHER = '12D3KooWCkmFzZ4v47vSWeYviWArRsQ38NgTxA6CfM26uXQWZtgd' as PopId;
 
 /** Returns a child whose body link is open, and a response of `length` bytes whose parts the test sends. */
-function begin(length: number, speaksLinks = true) {
+function begin(length: number) {
   const clock = new StepClock();
   const calls: { call: ChildCall; options: CallOptions; reply(end: unknown): void }[] = [];
   const links: { id: number; receiver: LinkReceiver }[] = [];
@@ -30,7 +30,6 @@ function begin(length: number, speaksLinks = true) {
       fetchTimes: { peer: () => ({ roundTripMs: 0 }) },
       watchdog: { replied: () => undefined, fellSilent: () => events.push('silent'), replyMs: () => 0 },
       streams: {
-        speaks: () => speaksLinks,
         call: (_pop: PopId, _protocol: unknown, call: ChildCall, options: CallOptions) =>
           new Promise((reply) => calls.push({ call, options, reply })),
       },
@@ -67,10 +66,9 @@ function begin(length: number, speaksLinks = true) {
 }
 
 describe('A response on a body link', () => {
-  it('names the link once that is open, and opens none to an older PoP', () => {
+  it('names the link once that is open', () => {
     const { first, call, links } = begin(9);
     expect([first.call.link, call.link]).toEqual([undefined, links[0]?.id]);
-    expect(begin(9, false).links).toEqual([]);
   });
 
   it('keeps the order of the parent, whichever connection is faster', async () => {

@@ -5,15 +5,14 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import type { Peers } from '../../../protocol/core/ports/peers.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
-import { TOKENS_PROTOCOL } from '../../../protocol/purge/invalidation/tokens.ts';
 import { StepClock, silentLog } from '../../support/step-clock.ts';
 
-const [SELF, A, OLDER] = ['self', 'a', 'older'] as [PopId, PopId, PopId];
+const [SELF, A] = ['self', 'a'] as [PopId, PopId];
 
-/** Starts a `PeerSync` with the peers `A` and `OLDER`. A comparison takes 100 ms, and the first `failures` fail. */
+/** Starts a `PeerSync` with the peer `A`. A comparison takes 100 ms, and the first `failures` fail. */
 async function syncing(failures = 0) {
   const clock = new StepClock(0);
-  const connected = new Set([A, OLDER]);
+  const connected = new Set([A]);
   const listeners = new Set<Parameters<Peers['watch']>[0]>();
   const peers: Peers = {
     self: SELF,
@@ -35,8 +34,6 @@ async function syncing(failures = 0) {
     { clock, log: silentLog, pipe: (work, handle) => void work.then(handle) },
     {
       peers,
-      streams: { speaks: (peer) => peer !== OLDER },
-      protocol: TOKENS_PROTOCOL,
       retryMaxMs: 600,
       compare,
     },
@@ -50,7 +47,7 @@ async function syncing(failures = 0) {
 }
 
 describe('PeerSync', () => {
-  it('answers all requests during a comparison with one more, and skips older releases', async () => {
+  it('answers all requests during a comparison with one more', async () => {
     const { sync, clock, seen } = await syncing();
     const endedAt = Promise.all([sync.with(A), sync.withAll()]).then(() => clock.now());
     await clock.advance(5_000);

@@ -1,27 +1,25 @@
 import { describe, expect, it } from 'vitest';
 import type { PopId, SiteId } from '../../../protocol/core/ids.ts';
-import { PARENT_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { charterOf } from '../../sim/cluster/operator.ts';
 import { audienceOf } from '../../support/audience.ts';
 
 const SITE = 'files' as SiteId;
-const CONNECTED = ['inside', 'outside', 'drained', 'older', 'revoked'] as PopId[];
-const LISTED = ['inside', 'drained', 'older', 'revoked'];
+const CONNECTED = ['inside', 'outside', 'drained', 'revoked'] as PopId[];
+const LISTED = ['inside', 'drained', 'revoked'];
 
 const audienceWith = (allow: string[]) =>
   audienceOf('self', {
     sites: new Sites(charterOf(30_000, 1, { allow })),
     peers: { connected: () => CONNECTED },
-    streams: { speaks: (pop) => pop !== 'older' },
     nameOf: (pop) => (pop === 'revoked' ? undefined : pop),
     isAvoided: (pop) => pop === 'drained',
   });
 
 describe('Audience', () => {
   it.each([
-    [LISTED, ['inside', 'drained', 'older']],
-    [['*'], ['inside', 'outside', 'drained', 'older']],
+    [LISTED, ['inside', 'drained']],
+    [['*'], ['inside', 'outside', 'drained']],
   ])('with allow = %j includes drained PoPs, but none without a valid certificate', (allow, expected) => {
     expect(CONNECTED.filter((pop) => audienceWith(allow).allows(SITE, pop))).toEqual(expected);
   });
@@ -30,8 +28,7 @@ describe('Audience', () => {
     expect(audienceWith(['*']).peers('unknown' as SiteId)).toEqual([]);
   });
 
-  it('gives new work only to allowed peers that are not drained, and speak the protocol', () => {
-    expect(audienceWith(LISTED).peers(SITE)).toEqual(['inside', 'older']);
-    expect(audienceWith(LISTED).peers(SITE, PARENT_PROTOCOL)).toEqual(['inside']);
+  it('gives new work only to allowed peers that are not drained', () => {
+    expect(audienceWith(LISTED).peers(SITE)).toEqual(['inside']);
   });
 });

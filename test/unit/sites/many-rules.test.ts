@@ -40,7 +40,7 @@ describe('A large charter', () => {
       respond: 301,
       location: `/new/${at}`,
     }));
-    const { charter, features } = signed([{ ...SITE, rules: [{ from, respond: 403 }, ...redirects] }]);
+    const { charter } = signed([{ ...SITE, rules: [{ from, respond: 403 }, ...redirects] }]);
     const site = charter.sites[0]!;
     const targets = ['/old/9999', '/old/99990', '/?x=1&p=9998', '/?p=9999'];
     expect(targets.map((target) => answer(site, target))).toEqual([
@@ -53,15 +53,6 @@ describe('A large charter', () => {
       403,
       undefined,
     ]);
-    expect(features).toContain('large');
-  });
-
-  it('is one that older releases cannot read', () => {
-    const rules = (count: number) => times(count, (at) => ({ path: [`/${at}`], bypass: true }));
-    const isLarge = (site: object) => signed([{ ...SITE, ...site }]).features.includes('large');
-    const hosts = times(257, (at) => `h${at}.example`);
-    const sites = [{ rules: rules(64), lifetime: '1h' }, { rules: rules(66) }, { hosts }];
-    expect(sites.map(isLarge)).toEqual([false, true, true]);
   });
 
   it('is refused with the limit that it exceeds', () =>

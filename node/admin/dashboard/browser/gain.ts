@@ -34,7 +34,7 @@ function accountOf({ summary, sites, days, unreachable }: Gain): MarkupContent {
         used.map((one) => rowOf(dayFormat.format(one.start), one)),
       ),
     details && note(prose(details.charAt(0).toUpperCase() + details.slice(1))),
-    missing && note(`Not included, because unreachable or of an older version: ${missing}.`),
+    missing && note(`Not included, because unreachable: ${missing}.`),
   ];
 }
 

@@ -50,7 +50,7 @@ export const dnsDelegation = method({
     );
     return (
       lines.join('\n') ||
-      'nothing to delegate: that needs a site with a `zone`, a PoP with dns.listen on port 53, and no PoP of an older release'
+      'nothing to delegate: that needs a site with a `zone`, and a PoP with dns.listen on port 53'
     );
   },
 });

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import * as v from 'valibot';
-import { FULL_SURVEY_CALL } from '../../../../protocol/admin/operator/calls.ts';
+import { SURVEY_CALL } from '../../../../protocol/admin/operator/calls.ts';
 import type { OperatorHandler } from '../../../../protocol/admin/operator/handler.ts';
 import type { ClusterDocuments } from '../../../cluster/documents.ts';
 import { writePrivate } from '../../../cluster/files.ts';
@@ -40,7 +40,7 @@ export const exportDocuments = method({
       await writePrivate(path, exportStandalone(siteFile?.config ?? config, identity, address));
       return { path, version: 1 };
     }
-    const survey = await operatorHandler.answer(FULL_SURVEY_CALL.name, new Uint8Array(), {
+    const survey = await operatorHandler.answer(SURVEY_CALL.name, new Uint8Array(), {
       delegation: undefined,
     });
     await writePrivate(path, encodeExport(membership.cluster, charter.encoded, survey));

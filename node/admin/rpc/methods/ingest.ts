@@ -52,10 +52,7 @@ export const ingest = method({
   result: v.object({
     accepted: count('Requests counted as demand'),
     outdated: count('Accepted requests that are too old to affect a forecast'),
-    missedBy: list(
-      v.string(),
-      'PoPs that have not got all past requests, because they are unreachable or of an older release',
-    ),
+    missedBy: list(v.string(), 'PoPs that have not got all past requests, because they are unreachable'),
     refused: count('Requests not counted'),
     reasons: list(v.object({ code: v.string(), count: v.number() }), 'Reasons why requests were not counted'),
   }),

@@ -71,7 +71,7 @@ const result = v.object({
       requests: count('Requests that have ended'),
       waitedMs: waitedMs('Sum of their times to the last byte, by what they waited for'),
     }),
-    v.description('The last hour of `site`, or of all requests, without PoPs of an older version'),
+    v.description('The last hour of `site`, or of all requests'),
   ),
   changes: list(change, 'Changes of `site`, or all changes, since the start of this PoP; oldest first'),
 });

@@ -40,18 +40,14 @@ const request = v.object({
   at: instant('When the response ended, by the clock of that PoP'),
   ...shownUrlFields,
   network: text("First address of the client's /24 or /48"),
-  agent: v.optional(
-    nullable(text('User agent, if asked for; empty without one, and null from a PoP of an older version')),
-  ),
+  agent: v.optional(nullable(text('User agent, if asked for; empty without one'))),
   method: text('Method'),
   status: count('Status'),
   cache: text('Cache result, as in the access log'),
   cause: nullable(text('Source of an error, or why it was no hit; the wording may change')),
   bytes: number('Body sent to the client, bytes'),
   waitMs: number('Time to the first byte, ms'),
-  waitedMs: v.exactOptional(
-    waitedMs('Time to the last byte, by what it waited for; absent from a PoP of an older version'),
-  ),
+  waitedMs: v.exactOptional(waitedMs('Time to the last byte, by what it waited for')),
 });
 
 const result = v.object({

@@ -62,7 +62,7 @@ const figures = {
         kind: choice(REPLICATION_KINDS, 'Reason for the replicas'),
         unusedBytes: count('Size of its replicas, less that of those that got their first request, bytes'),
       }),
-      'The kinds of replication that have cost bytes, the greatest first. PoPs up to release 0.5.0 do not report them',
+      'The kinds of replication that have cost bytes, the greatest first',
     ),
   ),
   uses: count('Proactive replicas that got their first request'),
@@ -251,7 +251,7 @@ export function gainLines({
 }: Omit<Gain, 'days' | 'weeks'>): string[] {
   const time = total.days === 1 ? 'Today' : `In the last ${total.days} days`;
   const isOfPresent = /^(?:\d|Preloads hold)/.test(summary);
-  const missing = `Not included, because unreachable or of an older version: ${listed(unreachable)}.`;
+  const missing = `Not included, because unreachable: ${listed(unreachable)}.`;
   const rows = sites.map((one) => [one.site, one] as const);
   return [
     ...(isOfPresent ? summary : `${time}, ${summary.charAt(0).toLowerCase()}${summary.slice(1)}`)

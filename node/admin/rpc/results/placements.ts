@@ -34,8 +34,7 @@ export function readinessOf(
   const fresh = all.filter(isFresh);
   const ready = isFilm ? playable : fresh;
   const missing = all.find(({ report }) => report?.state === 'missing')?.report?.detail;
-  const bare =
-    ready.length < fresh.length ? 'a PoP reports only the playlist, as an older release does' : null;
+  const bare = ready.length < fresh.length ? 'a PoP has only the playlist' : null;
   const warning = all.some(({ report }) => report?.needsCors) ? NEEDS_CORS : null;
   return { readyAt: ready.length, obstacle: missing ?? bare, warning };
 }

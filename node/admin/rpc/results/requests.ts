@@ -21,10 +21,7 @@ export const shownUrlFields = {
 };
 
 export const gaps = {
-  unreachable: list(
-    v.string(),
-    'Names of the PoPs that are not included: unreachable, or of an older version',
-  ),
+  unreachable: list(v.string(), 'Names of the PoPs that are not included, because they are unreachable'),
   withheld: list(
     v.string(),
     'Sites whose `allow` excludes this PoP, so that others do not tell it their URLs',

@@ -234,7 +234,7 @@ describe('RPC listener', () => {
     for (const secret of [reader, token()]) {
       const stream = await connectClient({ url: server.url ?? '', token: secret }).events();
       const key = 'h/a?code=sesame' as ResourceKey;
-      events.emit('mirror', { key, key16: '0'.repeat(32) as Key16, size: 1, source: 'plan', region: null });
+      events.emit('mirror', { key, key16: '0'.repeat(32) as Key16, size: 1, source: 'plan' });
       for await (const event of stream) {
         keys.push(event.data);
         break;

@@ -312,10 +312,8 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
         start: T,
         stepMs: 600_000,
         mean: [1.5, 2],
-        lower: [0, 1],
         upper: [3, 4.25],
         recent: [1, 2, 3],
-        error: 0.8,
       },
     ],
   },
@@ -331,11 +329,9 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
         expected: 44.5,
         bytes: 1000,
         targets: [
-          { ...pop, held: true, expired: true, action: 'held', code: null },
-          { pop: '12D3KooWy', name: 'nyc1', held: false, expired: false, action: 'pull', code: null },
+          { ...pop, held: true, expired: true },
+          { pop: '12D3KooWy', name: 'nyc1', held: false, expired: false },
         ],
-        tier: 'disk',
-        value: 0,
       },
     ],
   },
@@ -355,18 +351,6 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     ],
   },
   accuracy: {
-    mirrored: {
-      pairs: 3,
-      usedPairs: 2,
-      bytes: 30,
-      usedBytes: 20,
-      immatureBytes: 5,
-      speculativePairs: 1,
-      speculativeUsedPairs: 1,
-    },
-    tunings: [],
-    safetyFactor: 1,
-    threshold: 0,
     proposers: [{ ...pop, weight: 0.75, missed: 2 }],
     forecasts: [
       {

@@ -222,7 +222,7 @@ it('A rule is not safe if a full report may have left something out', async () =
       audience: { allows: () => true },
       operator: { charters: { current: () => ({ sites: [site] }) } },
       peers: { self: 'a', connected: () => ['b'] },
-      streams: { speaks: () => true, call: async () => ({ rules }) },
+      streams: { call: async () => ({ rules }) },
     };
     return (await clusterChecks(parts as never, undefined)).trials[0]?.verdict;
   };

@@ -1,13 +1,12 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { missingProtocols } from '../../../../node/p2p/network/protocols.ts';
-import { profileBeforeAdmit2 } from '../../../../protocol/core/legacy/profile.ts';
+import { isIncompatible } from '../../../../node/p2p/network/incompatibility.ts';
 import type { GossipTopic } from '../../../../protocol/core/ports/gossip.ts';
 import type { StreamProtocol } from '../../../../protocol/core/ports/streams.ts';
 import type { Codec } from '../../../../protocol/core/wire/codec.ts';
 import { createOperator, type TestPop, until } from './cluster.ts';
 
 const MESSAGES = '../../../../protocol/purge/notices/messages.ts';
-const ADMISSION = '../../../../protocol/cluster/membership/admission.ts';
+const PROTOCOLS = '../../../../node/p2p/network/protocols.ts';
 const CALL = { deadlineMs: 20_000 };
 const operator = createOperator();
 const running: TestPop[] = [];
@@ -29,6 +28,7 @@ const protocolOf = (version: number): StreamProtocol<string, string> => ({
   request: codec(version),
   reply: codec(version),
 });
+const MORE = { ...protocolOf(1), name: 'more', id: '/presage/more/1' };
 const topicOf = (version: number): GossipTopic<string> => ({
   name: 'notices',
   id: `notices/${version}`,
@@ -36,8 +36,8 @@ const topicOf = (version: number): GossipTopic<string> => ({
   message: codec(version),
 });
 
-/** Starts the network of a release that speaks these versions of the notices, newest first. */
-async function release([newest, ...older]: [number, ...number[]], peer?: TestPop, admits?: string[]) {
+/** Starts the network of a release that speaks these versions of the notices, newest first. With `hasMore`, it also needs `MORE`. */
+async function release([newest, ...older]: [number, ...number[]], peer?: TestPop, hasMore = false) {
   const protocol = { ...protocolOf(newest), ...(older.length > 0 && { older: older.map(protocolOf) }) };
   const topic = { ...topicOf(newest), ...(older.length > 0 && { older: older.map(topicOf) }) };
   vi.resetModules();
@@ -46,7 +46,7 @@ async function release([newest, ...older]: [number, ...number[]], peer?: TestPop
     NOTICES_PROTOCOL: protocol,
     NOTICES_TOPIC: topic,
   }));
-  vi.doMock(ADMISSION, async (real) => ({ ...(await real()), ...(admits && { ADMIT_PROTOCOLS: admits }) }));
+  if (hasMore) ((await import(PROTOCOLS)).PROTOCOLS as StreamProtocol[]).push(MORE);
   const { startPop } = await import('./cluster.ts');
   const pop = await startPop(operator, { bootstrap: peer?.addresses() ?? [] });
   running.push(pop);
@@ -88,50 +88,44 @@ describe('PoPs of different releases', () => {
     });
   });
 
-  it('gossip in the version that all speak, and in several if there is none', async () => {
+  it('gossip in the newest version that all speak', async () => {
     const both = await release([2, 1]);
     const twin = await release([2, 1], both);
     await both.tell('a', twin);
     const old = await release([1], both);
     await both.tell('b', twin, old);
     await old.tell('c', both);
-    const next = await release([3, 2], both);
-    await both.tell('d', old, next);
     expect(distinct(twin).filter((line) => /^[ab]/.test(line))).toEqual(['a v2', 'b v1']);
-    expect(distinct(old).filter((line) => line.startsWith('d'))).toEqual(['d v1']);
-    expect(distinct(next).filter((line) => line.startsWith('d'))).toEqual(['d v2']);
   });
 
-  it('stay connected without a common version of the notices, but do not use each other', async () => {
-    const old = await release([1]);
-    const next = await release([2], old);
-    expect([old.peers.connected(), next.peers.connected()]).toEqual([[], []]);
-    expect(old.known()).toEqual([next.self]);
-    expect(missingProtocols(old.profileOf(next.self)!)).toEqual(['/presage/notices/1', 'notices/1']);
-    await expect(old.call(next)).rejects.toMatchObject({ code: 'PEER_INCOMPATIBLE' });
-  });
-
-  it('admit a PoP that sends no profile, whichever side dials', async () => {
+  it('gossip in the newest version while a member is down that they have never met', async () => {
     const first = await release([2, 1]);
-    const old = await release([1], first, ['/presage/admit/1']);
-    const last = await release([2, 1], old);
-    for (const pop of [first, last]) {
-      expect(pop.profileOf(old.self)).toMatchObject({ release: '0.1.0', features: [] });
-      expect([await pop.call(old), await old.call(pop)]).toEqual(['hello v1 v1', 'hello v1 v1']);
-      await pop.tell(pop.self, old);
+    const down = await release([2, 1], first);
+    await until('its record', () => first.known().includes(down.self));
+    await running.pop()?.close();
+    const last = await release([2, 1], first);
+    await until('the record is passed on', () => last.known().includes(down.self));
+    await last.tell('a', first);
+    expect(distinct(first)).toEqual(['a v2']);
+  });
+
+  it.each(['old', 'new'])('both know that they do not work together if the %s one dials', async (dialer) => {
+    const [start, startNew] = [
+      (peer?: TestPop) => release([1], peer),
+      (peer?: TestPop) => release([1], peer, true),
+    ];
+    const first = await (dialer === 'old' ? startNew : start)();
+    const second = await (dialer === 'old' ? start : startNew)(first);
+    const [old, next] = dialer === 'old' ? [second, first] : [first, second];
+    await until('the old one is told', () => old.isLinked(next.self) && old.peers.connected().length === 0);
+    await until('both are known', () => old.known().length + next.known().length === 2);
+    expect(next.peers.connected()).toEqual([]);
+    expect(isIncompatible(old, next.self)).toBe(true);
+    for (const [from, to] of [
+      [old, next],
+      [next, old],
+    ] as const) {
+      await expect(from.call(to)).rejects.toMatchObject({ code: 'PEER_INCOMPATIBLE' });
     }
-  });
-
-  it('need no protocol that a4e6b54 lacks', () => {
-    const streams = ['agree-sync/1', 'catalogue/1', 'charter/1', 'name/1', 'notices/1', 'replica/7'];
-    expect(missingProtocols(profileBeforeAdmit2(streams.map((id) => `/presage/${id}`)))).toEqual([]);
-  });
-
-  it('do not trust the ids that 429bf85 used for other messages', () => {
-    const streams = ['agree-sync/1', 'catalogue/1', 'peers/1', 'pulse/1', 'purge/1', 'replica/1'];
-    expect(profileBeforeAdmit2(streams.map((id) => `/presage/${id}`)).protocols).toEqual([
-      '/presage/peers/1',
-      '/presage/pulse/1',
-    ]);
   });
 });

@@ -79,8 +79,6 @@ describe("The operator's connection", () => {
       hidden: 0,
       old: 'PEER_INCOMPATIBLE',
     });
-    // These PoPs do not say that they sign receipts.
-    expect(link.unverified).toEqual(['hidden']);
   });
 
   it('lets a charter key make only the calls that are meant for it', async () => {

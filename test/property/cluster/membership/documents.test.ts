@@ -126,8 +126,11 @@ describe('admission', () => {
   it('rejects random frames with a coded error', () => {
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 100 }), { minLength: 1, maxLength: 4 }), (frames) => {
-        const machine = admission('listener', certificate, (bytes) =>
-          verifyCertificate(bytes, operatorKey, genesis, NOW),
+        const machine = admission(
+          'listener',
+          certificate,
+          (bytes) => verifyCertificate(bytes, operatorKey, genesis, NOW),
+          () => ({ release: '1.0.0', protocols: [], features: [] }),
         );
         for (const frame of frames) {
           let step: ReturnType<typeof machine.receive> | undefined;

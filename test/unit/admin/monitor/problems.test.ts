@@ -1,4 +1,3 @@
-import { unpack } from 'msgpackr';
 import * as v from 'valibot';
 import { describe, expect, it } from 'vitest';
 import { type Measured, measuredProblems, upcomingOf } from '../../../../node/admin/monitor/measurements.ts';
@@ -13,7 +12,6 @@ import { hiddenOutages } from '../../../../node/daemon/outages.ts';
 import { VERSION } from '../../../../node/platform/version.ts';
 import { figuresOf, type PopReport, REPORT_TOPIC } from '../../../../protocol/admin/monitoring/messages.ts';
 import type { Key16, PopId, SiteId } from '../../../../protocol/core/ids.ts';
-import { readLack } from '../../../../protocol/core/legacy/problems.ts';
 import { versionsOf } from '../../../../protocol/core/ports/versions.ts';
 import { lacksOf, PROBLEM_CODES, type Problem, problem } from '../../../../protocol/core/problems.ts';
 import { encode } from '../../../../protocol/core/wire/codec.ts';
@@ -199,31 +197,7 @@ describe('Rewording a problem', () => {
   });
 });
 
-describe('Problems for older releases', () => {
-  const { message } = versionsOf(REPORT_TOPIC).at(-1)!;
-  const row = (what: string) => ({
-    what,
-    effect: 'Clients are still served.',
-    remedy: 'See peers.',
-    since: 0,
-  });
-
-  it('are sent with their sentences and without codes', () => {
-    expect(unpack(message.encode(report([NO_QUORUM]))).problems).toEqual([row(NO_QUORUM.what)]);
-  });
-
-  it.each([
-    ['the cluster has decided nothing for three epochs', 'NO_QUORUM', ''],
-    ['no peer is connected', 'NO_PEER', ''],
-    ['purges are not reconciled with any peer yet', 'PURGES_UNRECONCILED', ''],
-    ['fra-1 cannot follow the cluster, because it is old', 'PEER_LEFT_BEHIND', 'fra-1'],
-    ['no site', 'OTHER', ''],
-  ])('are recognized in "%s"', (what, code, subject) => {
-    const received = message.decode(encode({ ...report(), problems: [row(what)] }));
-    expect(received.problems).toEqual([{ ...row(what), code, subject }]);
-    expect(readLack(`${what}: wait`)).toEqual({ code, subject, what, remedy: 'wait' });
-  });
-
+describe('Problems', () => {
   it('keep their lines in `lacks`', () => {
     const lacks = lacksOf([
       problem('FILE_SYSTEM_FULL', 'the file system is full', 'free it'),

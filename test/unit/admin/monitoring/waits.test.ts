@@ -1,11 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { TAIL_PROTOCOL } from '../../../../protocol/admin/monitoring/request-messages.ts';
 import { emptyTally, TALLIED, tallyOf } from '../../../../protocol/admin/monitoring/response-counts.ts';
 import { Shortages } from '../../../../protocol/admin/monitoring/shortages.ts';
 import { SiteHistory } from '../../../../protocol/admin/monitoring/site-history.ts';
-import { SITES_PROTOCOL } from '../../../../protocol/admin/monitoring/site-messages.ts';
 import type { Waited } from '../../../../protocol/admin/monitoring/waited.ts';
-import { versionsOf } from '../../../../protocol/core/ports/versions.ts';
 
 const MINUTE = 60_000;
 
@@ -60,17 +57,4 @@ it('the last hour of a site has sums, and neither older waits nor those of other
   add(1_071, 'shop', 4_000);
   expect(history.lastHour('www', 1_072 * MINUTE)).toMatchObject({ requests: 2, origin: 320 });
   expect(history.lastHour(undefined, 1_072 * MINUTE)).toMatchObject({ requests: 3, origin: 4_320 });
-});
-
-it('PoPs of older versions get reports without the waits', () => {
-  const tally = TALLIED.map((_, index) => index);
-  const sites = { rows: [], steps: [tally], lastHour: tally };
-  const read = versionsOf(SITES_PROTOCOL).map(({ reply }) => reply.decode(reply.encode(sites)));
-  expect(read).toEqual([sites, ...[8, 7].map((width) => ({ rows: [], steps: [tally.slice(0, width)] }))]);
-
-  const texts = { site: 'www', network: '', method: 'GET', url: 'h/a', cache: 'miss', cause: null };
-  const request = { ...texts, at: 1, status: 200, bytes: 1, waitMs: 9 };
-  const tail = { requests: [{ ...request, waitedMs: { origin: 9 } }], skipped: 0, isNew: false };
-  const seen = versionsOf(TAIL_PROTOCOL).flatMap(({ reply }) => reply.decode(reply.encode(tail)).requests);
-  expect(seen).toEqual([...tail.requests, request, request]);
 });

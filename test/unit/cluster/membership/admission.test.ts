@@ -8,8 +8,15 @@ import { decode, encode } from '../../../../protocol/core/wire/codec.ts';
 const certificate = (name: string) => ({ name }) as Certificate;
 const kinds = ({ send }: AdmissionStep) =>
   send.map((frame) => decode(frame, { name: 'f', maxBytes: 4096, schema: v.looseTuple([v.number()]) })[0]);
+const PROFILE = { release: '0.2.0+abc', protocols: ['/presage/x/2', 'x/1'], features: ['sites.y'] };
+const OK = encode([1, ['1.0.0', [], []]]);
 const side = (role: 'dialler' | 'listener', own: string) =>
-  admission(role, Buffer.from(own), (bytes) => certificate(Buffer.from(bytes).toString()));
+  admission(
+    role,
+    Buffer.from(own),
+    (bytes) => certificate(Buffer.from(bytes).toString()),
+    () => PROFILE,
+  );
 
 describe('admission', () => {
   it('exchanges CERT, CERT, OK, OK, accepting on CERT and confirming on OK', () => {
@@ -19,18 +26,22 @@ describe('admission', () => {
     const hello = dialler.start();
     expect(kinds(hello)).toEqual([0]);
     const second = listener.receive(hello.send[0]!);
-    expect([kinds(second), second.accepted?.name, second.confirmed]).toEqual([[0], 'a', undefined]);
+    expect([kinds(second), second.accepted?.name, second.profile]).toEqual([[0], 'a', undefined]);
     const third = dialler.receive(second.send[0]!);
-    expect([kinds(third), third.accepted?.name, third.confirmed]).toEqual([[1], 'b', undefined]);
+    expect([kinds(third), third.accepted?.name, third.profile]).toEqual([[1], 'b', undefined]);
     const fourth = listener.receive(third.send[0]!);
-    expect([kinds(fourth), fourth.accepted, fourth.confirmed]).toEqual([[1], undefined, true]);
+    expect([kinds(fourth), fourth.accepted, fourth.profile]).toEqual([[1], undefined, PROFILE]);
     const last = dialler.receive(fourth.send[0]!);
-    expect([kinds(last), last.confirmed]).toEqual([[], true]);
+    expect([kinds(last), last.profile]).toEqual([[], PROFILE]);
   });
   it('sends the profile only to a peer whose certificate it has accepted', () => {
-    const profile = { release: '0.2.0+abc', protocols: ['/presage/x/2', 'x/1'], features: ['sites.y'] };
     const [dialler, listener] = (['dialler', 'listener'] as const).map((role) =>
-      admission(role, Buffer.from(role), () => certificate('peer'), profile),
+      admission(
+        role,
+        Buffer.from(role),
+        () => certificate('peer'),
+        () => PROFILE,
+      ),
     );
     const hello = dialler!.start().send[0]!;
     expect(hello).toEqual(encode([0, Buffer.from('dialler')]));
@@ -38,12 +49,12 @@ describe('admission', () => {
     expect(() => listener!.receive(encode([1]))).toThrow(PresageError);
     expect(() => listener!.receive(encode([1, ['\x1b[2J', [], []]]))).toThrow(PresageError);
     const last = listener!.receive(ok);
-    expect([last.profile, dialler!.receive(last.send[0]!).profile]).toEqual([profile, profile]);
+    expect([last.profile, dialler!.receive(last.send[0]!).profile]).toEqual([PROFILE, PROFILE]);
   });
   it.each([
-    ['an OK first', [encode([1])]],
+    ['an OK first', [OK]],
     ['a second certificate', [encode([0, Buffer.from('x')]), encode([0, Buffer.from('y')])]],
-    ['a second OK', [encode([0, Buffer.from('x')]), encode([1]), encode([1])]],
+    ['a second OK', [encode([0, Buffer.from('x')]), OK, OK]],
     ['an unknown frame', [encode([9])]],
     ['an empty frame', [Buffer.alloc(0)]],
     ['a certificate that is text', [encode([0, 'x'])]],
@@ -56,9 +67,14 @@ describe('admission', () => {
   it('reports the error code of a rejection by either side', () => {
     const dialler = side('dialler', 'a');
     expect(() => dialler.receive(refusal('ADMIT_EXPIRED'))).toThrow(/ADMIT_EXPIRED/);
-    const strict = admission('listener', Buffer.from('b'), () => {
-      throw new PresageError('ADMIT_REVOKED');
-    });
+    const strict = admission(
+      'listener',
+      Buffer.from('b'),
+      () => {
+        throw new PresageError('ADMIT_REVOKED');
+      },
+      () => PROFILE,
+    );
     expect(() => strict.receive(encode([0, Buffer.from('x')]))).toThrow(
       expect.objectContaining({ code: 'ADMIT_REVOKED' }),
     );

@@ -13,7 +13,7 @@ function world() {
     {
       certificate: () => new Uint8Array(),
       self: 'self' as PopId,
-      profile: { release: '1', protocols: [], features: [] },
+      profileFor: () => ({ release: '1', protocols: [], features: [] }),
     },
     {
       log: testLog(),

@@ -126,10 +126,9 @@ describe('The state of a preload', () => {
   });
 
   it('tells a PoP of an older version from one that has never been connected', () => {
-    const network = { profileOf: (pop: string) => (pop === 'old' ? {} : undefined) };
+    const network = { profileOf: (pop: string) => (pop === 'old' ? { protocols: [] } : undefined) };
     const daemon = {
       network,
-      streams: { speaks: () => false },
       drains: { of: () => undefined },
     } as unknown as PreloadNeeds;
     expect(['old', 'down'].map((pop) => absenceOf(daemon, pop as PopId))).toEqual([
