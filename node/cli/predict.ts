@@ -78,14 +78,13 @@ export async function predict(
   };
   let number = 0;
   try {
-    for await (const lines of linesOf(input, LINE_BYTES_MAX)) {
+    for await (const lines of linesOf(input, 'written', LINE_BYTES_MAX)) {
       for (const line of lines) {
         number++;
-        if (line?.trim() === '') continue;
+        if (typeof line === 'string' && line.trim() === '') continue;
         let answer: string;
         try {
-          if (line === undefined)
-            throw new PresageError('INPUT_MALFORMED', `more than ${LINE_BYTES_MAX} bytes`);
+          if (typeof line !== 'string') throw new PresageError('INPUT_MALFORMED', line.fault);
           answer = forecastLine(line, options);
         } catch (error) {
           complain(`${codeOf(error, 'INPUT_MALFORMED')} line ${number}`, error);

@@ -74,6 +74,7 @@ async function upload(
   try {
     for await (const lines of linesOf(
       source === '-' ? io.stdin : createReadStream(resolve(io.cwd, source)),
+      'written',
     )) {
       for (const file of lines.flatMap((line) => reader.read(line) ?? [])) {
         if (files.push(file) < BATCH) continue;

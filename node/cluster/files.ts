@@ -96,7 +96,7 @@ export function decodeCertificateFile(
 /** Reads a file of at most `FILE_BYTES`. Throws `CONFIG_INVALID` with a message that starts with `what`. */
 export async function readText(path: string, what: string): Promise<string> {
   try {
-    return readWritten(path, FILE_BYTES).text;
+    return readWritten(path, FILE_BYTES);
   } catch (error) {
     throw new PresageError('CONFIG_INVALID', `${what}: cannot read ${coded(error).message}`, {}, error);
   }

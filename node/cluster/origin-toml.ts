@@ -19,7 +19,7 @@ export function withAuthorities(rule: Rule, directory: string, where: string): R
   if (tls?.ca === undefined) return rule;
   try {
     // Only the certificates are copied, because the file may also contain a private key.
-    const found = readWritten(resolve(directory, tls.ca), CA_FILE_BYTES_MAX).text.match(CERTIFICATE) ?? [];
+    const found = readWritten(resolve(directory, tls.ca), CA_FILE_BYTES_MAX).match(CERTIFICATE) ?? [];
     if (found.length === 0) throw new Error('it contains none');
     return {
       ...rule,

@@ -15,7 +15,7 @@ export function withPages(table: Table, directory: string, where: string): Table
   const textOf = (key: string, value: unknown): unknown => {
     if (!v.is(FILE, value)) return value;
     try {
-      return readWritten(resolve(directory, value.file), PAGE_MAX).text;
+      return readWritten(resolve(directory, value.file), PAGE_MAX);
     } catch (error) {
       const problem = `expected a text file of at most ${PAGE_MAX / 1024} KiB (${(error as Error).message})`;
       throw invalid(where, `${key}.file = ${JSON.stringify(value.file)}: ${problem}`);

@@ -1,7 +1,7 @@
 import { parse, TomlError } from 'smol-toml';
 import { coded, PresageError } from '../../protocol/core/errors.ts';
 import { unitWarning } from './units.ts';
-import { readWritten, type WrittenText } from './written-text.ts';
+import { readWritten } from './written-text.ts';
 
 /** Maximum size of a configuration file or a charter in TOML. */
 export const TOML_BYTES_MAX = 16 << 20;
@@ -13,7 +13,7 @@ const FOREIGN = /^(?:requestHeaders|responseHeaders)$/;
 export interface TomlFile {
   readonly text: string;
   readonly table: Record<string, unknown>;
-  /** About its encoding and its units. */
+  /** About its units. */
   readonly warnings: readonly string[];
 }
 
@@ -22,19 +22,18 @@ export function readToml(
   file: string,
   code: 'CONFIG_INVALID' | 'CHARTER_INVALID' = 'CONFIG_INVALID',
 ): TomlFile {
-  let written: WrittenText;
+  let text: string;
   try {
-    written = readWritten(file, TOML_BYTES_MAX);
+    text = readWritten(file, TOML_BYTES_MAX);
   } catch (error) {
     throw new PresageError('CONFIG_INVALID', `cannot read ${coded(error).message}`, { file }, error);
   }
-  const { text, warning } = written;
   try {
     const table = parse(text);
     const all = [...new Set(unitWarnings(table, ''))];
     const more = all.length > WARNINGS_MAX ? [`${all.length - WARNINGS_MAX} more such warnings`] : [];
     const units = [...all.slice(0, WARNINGS_MAX), ...more].map((one) => `${file}: ${one}`);
-    return { text, table, warnings: warning ? [warning, ...units] : units };
+    return { text, table, warnings: units };
   } catch (error) {
     if (!(error instanceof TomlError)) throw error;
     const { message, line } = error;

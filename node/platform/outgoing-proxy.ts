@@ -290,10 +290,18 @@ export function requestTo(
   options: RequestOptions & { readonly signal: AbortSignal },
   proxy: OutgoingProxy | undefined,
 ): ClientRequest {
+  return (url.protocol === 'https:' ? secureRequest : plainRequest)(url, routedOptions(url, options, proxy));
+}
+
+/** Returns the options with which `requestTo` reaches a URL, for a library that sends the request itself. */
+export function routedOptions(
+  url: URL,
+  options: RequestOptions & { readonly signal: AbortSignal },
+  proxy: OutgoingProxy | undefined,
+): RequestOptions {
   const isSecure = url.protocol === 'https:';
-  const request = isSecure ? secureRequest : plainRequest;
   if (isSecure) trustSystem();
-  if (!proxy?.covers(url)) return request(url, options);
+  if (!proxy?.covers(url)) return options;
   const host = hostOf(url);
   const { ca, servername = isIP(host) ? '' : host, signal } = options;
   const secured = (socket: Socket) =>
@@ -303,7 +311,7 @@ export function requestTo(
       ...(ca ? { ca } : { secureContext: systemContext() }),
       ...(servername && { servername }),
     });
-  return request(url, {
+  return {
     ...options,
     agent: undefined,
     defaultPort: isSecure ? 443 : 80,
@@ -314,7 +322,7 @@ export function requestTo(
       );
       return undefined;
     },
-  });
+  };
 }
 
 const ignore = (): void => undefined;

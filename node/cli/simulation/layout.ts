@@ -86,7 +86,7 @@ export async function readLayout(pops: string): Promise<Layout> {
     new PresageError('CONFIG_INVALID', `--pops: ${pops}: ${what}`, { file: pops }, cause);
   let value: unknown;
   try {
-    value = JSON.parse(readWritten(pops, FILE_BYTES_MAX).text);
+    value = JSON.parse(readWritten(pops, FILE_BYTES_MAX));
   } catch (error) {
     throw invalid(`neither a number nor a readable JSON file: ${(error as Error).message}`, error);
   }

@@ -72,9 +72,12 @@ export async function readPublished(file: string): Promise<PublishedListing[]> {
     new PresageError('CONFIG_INVALID', `--published: ${file}${what}`, { file }, cause);
   let text: string;
   try {
-    ({ text } = readWritten(file, FILE_BYTES_MAX));
+    text = readWritten(file, FILE_BYTES_MAX);
   } catch (error) {
-    throw invalid(': neither a duration such as "10m" nor a readable file', error);
+    throw invalid(
+      `: neither a duration such as "10m" nor a readable file: ${(error as Error).message}`,
+      error,
+    );
   }
   return text.split('\n').flatMap((line, number) => {
     if (line.trim() === '') return [];

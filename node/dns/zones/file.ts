@@ -1,5 +1,5 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
-import { decodeWritten, utf16Of } from '../../config/written-text.ts';
+import { faultOf } from '../../config/written-text.ts';
 import { nameBytes } from '../records/name.ts';
 import { refuse, seconds } from '../records/presentation.ts';
 import { rdataBytes, TYPE, type TypeName, typeNumber } from '../records/rdata.ts';
@@ -18,6 +18,10 @@ export function parseZoneFile(
   const checked = new ZoneRecords(zone);
   const records: RecordConfig[] = [];
   const text = asciiOf(Buffer.from(file));
+  for (const [at, line] of text.split(/\r*\n/).entries()) {
+    const fault = faultOf(line);
+    if (fault) refuse(`line ${at + 1}: ${fault}`);
+  }
   for (const entry of entriesOf(text)) {
     const warnHere = (warning: string) => warn?.(`line ${entry.line}: ${warning}`);
     try {
@@ -43,7 +47,7 @@ export function parseZoneFile(
 
 /** Removes a byte order mark and writes bytes beyond ASCII as `\DDD`, because a zone file has no encoding. */
 const asciiOf = (file: Buffer): string =>
-  (utf16Of(file) ? Buffer.from(decodeWritten(file).text) : file)
+  file
     .toString('latin1')
     .replace(/^\xef\xbb\xbf/, '')
     .replace(/\\\\|\\?([\x80-\xff])/g, (found, byte?: string) => (byte ? `\\${byte.charCodeAt(0)}` : found));
@@ -127,21 +131,17 @@ function* entriesOf(text: string): Generator<Entry> {
   for (const [piece, field] of `${text}\n`.matchAll(TOKEN)) {
     const isBlank = piece[0] === ' ' || piece[0] === '\t';
     entry ??= { line, indented: isBlank, fields: [] };
-    if (piece.includes('\0')) fail('stray zero byte');
     if (field) entry.fields.push(field);
-    else if (piece === '\n' || piece === '\r') {
-      // As in BIND, a carriage return ends an entry even without a line feed.
-      if (piece === '\n') line += 1;
+    else if (piece === '\n') {
+      line += 1;
       if (depth > 0) continue;
       if (entry.fields.length > 0) yield entry;
       entry = undefined;
     } else if (piece === '(' || piece === ')') {
       depth += piece === '(' ? 1 : -1;
       if (depth < 0) fail('unmatched closing parenthesis');
-    } else if (piece[0] === ';') {
-      // An editor would show the rest of this comment as a record.
-      if (/\r[ \t]*[^\s;]/.test(piece)) fail('a comment continues after a carriage return');
-    } else if (!isBlank) fail(piece === '"' ? 'unclosed quote' : `stray character ${JSON.stringify(piece)}`);
+    } else if (!isBlank && piece !== '\r' && piece[0] !== ';')
+      fail(piece === '"' ? 'unclosed quote' : `stray character ${JSON.stringify(piece)}`);
   }
   if (entry) refuse(`line ${entry.line}: unclosed parenthesis`);
 }

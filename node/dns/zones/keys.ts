@@ -1,6 +1,7 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PresageError } from '../../../protocol/core/errors.ts';
+import { unreadable } from '../../config/unreadable.ts';
 import { decodeWritten } from '../../config/written-text.ts';
 import { ZoneKey } from '../records/key.ts';
 import { keyOfText } from '../records/name.ts';
@@ -21,13 +22,18 @@ export async function readZoneKeys(directory: string, zones: readonly ZoneConfig
   const read = async (file: string): Promise<string | undefined> => {
     const path = join(directory, file);
     try {
-      const pem = decodeWritten(await readFile(path)).text;
+      const pem = decodeWritten(await readFile(path));
       new ZoneKey(pem, path);
       return pem;
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
       if (error instanceof PresageError) throw error;
-      throw new PresageError('CONFIG_INVALID', `dns.dnssec: cannot read ${path}`, { path }, error);
+      throw new PresageError(
+        'CONFIG_INVALID',
+        `dns.dnssec: cannot read ${unreadable(path, error).message}`,
+        { path },
+        error,
+      );
     }
   };
   return Promise.all(

@@ -1,5 +1,4 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
-import { utf16Of } from '../../config/written-text.ts';
 import { peek } from '../../platform/peek.ts';
 import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
 import { isManifest } from '../semantics/named-content.ts';
@@ -96,8 +95,10 @@ const isJsonFeed = (start: string): boolean =>
 /** XML may have any encoding. Its own word counts before Content-Type, to which servers add their default. */
 function encodingOf(start: Buffer, headers: Fields): string {
   const text = start.toString('latin1', 0, 256).trimStart();
-  const utf16 = utf16Of(start);
-  if (utf16 || !text.startsWith('<')) return utf16 ?? 'utf-8';
+  // XML shows UTF-16 by its byte order mark, or by its first character.
+  if (/^(?:\xff\xfe|<\0)/.test(text)) return 'utf-16le';
+  if (/^(?:\xfe\xff|\0<)/.test(text)) return 'utf-16be';
+  if (!text.startsWith('<')) return 'utf-8';
   const [, label] =
     /^<\?xml[^>]*\sencoding\s*=\s*["']([\w.:-]+)/.exec(text) ??
     /charset="?([\w.:-]+)/i.exec(firstOf(headers, 'content-type') ?? '') ??

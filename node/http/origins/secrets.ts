@@ -131,11 +131,10 @@ export class Secrets {
     try {
       const stats = statSync(file);
       // Reading a pipe would block the whole daemon.
-      return stats.isFile() && stats.size <= SECRET_BYTES_MAX
-        ? decodeWritten(readFileSync(file)).text.trim()
-        : '';
+      return stats.isFile() && stats.size <= SECRET_BYTES_MAX ? decodeWritten(readFileSync(file)).trim() : '';
     } catch (error) {
-      const { code } = error as NodeJS.ErrnoException;
+      const { code, message } = error as NodeJS.ErrnoException;
+      if (code === undefined) throw unusable(secret, 'is not plain UTF-8', `${file}: ${message}`);
       throw code === 'ENOENT'
         ? missing(
             `write it to ${file}`,

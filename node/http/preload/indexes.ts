@@ -127,7 +127,7 @@ async function* filesOf(
   if (isPlaylist) skipped.films += 1;
   if (isList(head.toString('utf8', 0, START_BYTES))) {
     const reader = new ListReader('line ', url);
-    for await (const lines of linesOf(whole)) yield* lines.flatMap((line) => reader.read(line) ?? []);
+    for await (const lines of linesOf(whole, 'raw')) yield* lines.flatMap((line) => reader.read(line) ?? []);
     return;
   }
   const probe: Probe = async (file) =>

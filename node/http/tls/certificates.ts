@@ -126,7 +126,7 @@ export function namesOf(certificate: string): string[] {
 /** Finds what would fail in a handshake. A secure context alone accepts an empty key, and one of another type. */
 async function readPair(certificate: string, key: string): Promise<KeyPair> {
   const read = (file: string) =>
-    about(`${file} cannot be read`, async () => decodeWritten(await readFile(file)).text);
+    about(`${file} cannot be read`, async () => decodeWritten(await readFile(file)));
   const pair = { certificate: await read(certificate), key: await read(key) };
   const leaf = await about(
     `${certificate} contains no certificate in PEM`,

@@ -1,7 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { escapeBytes } from '../../../protocol/sites/key.ts';
-import { utf16Of } from '../../config/written-text.ts';
-import { peek } from '../../platform/peek.ts';
+import { decodeWritten, faultOf } from '../../config/written-text.ts';
 
 /** Maximum length of a line, bytes. Longer lines are discarded and count as malformed. */
 export const LINE_LENGTH_MAX = 64 * 1024;
@@ -9,24 +8,30 @@ export const LINE_LENGTH_MAX = 64 * 1024;
 const NEWLINE = 0x0a;
 const RETURN = 0x0d;
 
-/** A line without its terminator, or `undefined` if it was too long. */
-export type Line = string | undefined;
+/** A line without its terminator, or why it cannot be read. */
+export type Line = string | { readonly fault: string };
 
-/** Splits a byte stream into lines, one batch per chunk. Buffers at most one line and one chunk. */
+/**
+ * Splits a byte stream into lines, one batch per chunk. Buffers at most one line and one chunk. A line must be UTF-8
+ * if a person has `written` it. A `raw` one, as in a log, keeps its bytes.
+ */
 export async function* linesOf(
   pieces: AsyncIterable<Uint8Array>,
+  kind: 'raw' | 'written',
   lengthMax = LINE_LENGTH_MAX,
 ): AsyncGenerator<Line[]> {
+  const tooLong = { fault: `longer than ${lengthMax} bytes` };
+  const lineOf = kind === 'raw' ? rawLine : writtenLine;
   let rest: Buffer[] = [];
   let restLength = 0;
   let overlong = false;
-  for await (const piece of withNewlines(asUtf8(pieces))) {
+  for await (const piece of pieces) {
     const buffer = Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength);
     const batch: Line[] = [];
     let from = 0;
     for (let at = buffer.indexOf(NEWLINE); at >= 0; at = buffer.indexOf(NEWLINE, from)) {
       const length = restLength + at - from;
-      if (overlong || length > lengthMax) batch.push(undefined);
+      if (overlong || length > lengthMax) batch.push(tooLong);
       else if (restLength === 0) batch.push(lineOf(buffer, from, at));
       else batch.push(lineOf(Buffer.concat([...rest, buffer.subarray(from, at)])));
       rest = [];
@@ -46,15 +51,29 @@ export async function* linesOf(
     }
     if (batch.length > 0) yield batch;
   }
-  if (overlong) yield [undefined];
+  if (overlong) yield [tooLong];
   else if (restLength > 0) yield [lineOf(Buffer.concat(rest))];
 }
 
-/** Decodes a line in place, because a view of each would take more memory than most lines. */
-function lineOf(bytes: Buffer, start = 0, end = bytes.length): string {
+function endOfText(bytes: Buffer, end: number): number {
   let textEnd = end;
   while (bytes[textEnd - 1] === RETURN) textEnd -= 1;
-  return textOf(bytes, start, textEnd);
+  return textEnd;
+}
+
+/** Decodes a line in place, because a view of each would take more memory than most lines. */
+function rawLine(bytes: Buffer, start = 0, end = bytes.length): Line {
+  const text = textOf(bytes, start, endOfText(bytes, end));
+  const fault = faultOf(text);
+  return fault ? { fault } : text;
+}
+
+function writtenLine(bytes: Buffer, start = 0, end = bytes.length): Line {
+  try {
+    return decodeWritten(bytes.subarray(start, endOfText(bytes, end)));
+  } catch (error) {
+    return { fault: (error as Error).message };
+  }
 }
 
 /**
@@ -68,26 +87,4 @@ export function textOf(bytes: Buffer, start = 0, end = bytes.length): string {
   if (text.includes('\ufffd') && !isUtf8(bytes.subarray(start, end)))
     return escapeBytes(bytes.toString('latin1', isMarked ? start + 3 : start, end));
   return isMarked ? text.slice(1) : text;
-}
-
-/** Converts a stream in UTF-16. Yields any other stream unchanged. */
-export async function* asUtf8(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const { head, whole } = await peek(pieces, ({ length }) => length >= 4);
-  const encoding = utf16Of(head);
-  if (!encoding) return yield* whole;
-  const decoder = new TextDecoder(encoding);
-  for await (const piece of whole) yield Buffer.from(decoder.decode(piece, { stream: true }));
-  yield Buffer.from(decoder.decode());
-}
-
-/** Converts a stream whose first line ends in CR alone, as some spreadsheets save it. Yields any other unchanged. */
-async function* withNewlines(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const firstEnd = (head: Buffer, from = 0) =>
-    /\n|\r[^\r\n]/.exec(head.toString('latin1', from, LINE_LENGTH_MAX))?.[0];
-  const { head, whole } = await peek(
-    pieces,
-    (head, newFrom) => head.length >= LINE_LENGTH_MAX || !!firstEnd(head, Math.max(0, newFrom - 1)),
-  );
-  if (!firstEnd(head)?.startsWith('\r')) return yield* whole;
-  for await (const piece of whole) yield piece.map((byte) => (byte === RETURN ? NEWLINE : byte));
 }

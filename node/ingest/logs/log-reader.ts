@@ -5,8 +5,7 @@ import { decompressed } from './archives.ts';
 import type { LogEntry } from './formats/entry.ts';
 import type { LogFormat } from './formats/names.ts';
 import { logParser } from './formats/parser.ts';
-import { asJsonLines } from './json-documents.ts';
-import { asUtf8, LINE_LENGTH_MAX, linesOf } from './lines.ts';
+import { rowsOf } from './json-documents.ts';
 
 export type { LogFormat };
 
@@ -34,11 +33,11 @@ export async function* readLog(
   const parse = logParser(format, host);
   let number = 0;
   try {
-    for await (const lines of linesOf(asJsonLines(asUtf8(decompressed(pieces))))) {
+    for await (const lines of rowsOf(decompressed(pieces))) {
       const batch: LogEntry[] = [];
       for (const line of lines) {
         number += 1;
-        const result = line === undefined ? `longer than ${LINE_LENGTH_MAX} bytes` : parse(line);
+        const result = typeof line === 'string' ? parse(line) : line.fault;
         if (typeof result === 'string') malformed?.(number, result);
         else if (result) batch.push(result);
       }

@@ -3,6 +3,7 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import type { Config } from '../../config/config.ts';
 import { type Endpoint, printEndpoint } from '../../config/units.ts';
+import { unreadable } from '../../config/unreadable.ts';
 import { decodeWritten } from '../../config/written-text.ts';
 import type { OutgoingProxy } from '../../platform/outgoing-proxy.ts';
 import type { Connector, ConnectorStatus, Mention } from './connector.ts';
@@ -110,11 +111,11 @@ export async function readWebhookSecret(path: string | undefined): Promise<Uint8
   }
   let text: string;
   try {
-    text = decodeWritten(await readFile(path)).text.trim();
+    text = decodeWritten(await readFile(path)).trim();
   } catch (error) {
     throw new PresageError(
       'CONFIG_INVALID',
-      `signals.webhook.secret: ${(error as Error).message}`,
+      `signals.webhook.secret: ${unreadable(path, error).message}`,
       {},
       error,
     );

@@ -38,10 +38,10 @@ export class ListReader {
     this.#base = base;
   }
 
-  /** Returns the file that the next line names, if any. `text` is undefined if it was too long. Throws `INPUT_MALFORMED`. */
-  read(text: string | undefined): NamedFile | undefined {
+  /** Returns the file that the next line names, if any. Throws `INPUT_MALFORMED`. */
+  read(text: string | { readonly fault: string }): NamedFile | undefined {
     this.#number += 1;
-    if (text === undefined) throw this.#malformed('…', 'the line is too long');
+    if (typeof text !== 'string') throw this.#malformed('…', text.fault);
     const line = text.trim();
     if (this.#skipsTo !== undefined) {
       if (line === this.#skipsTo) this.#skipsTo = undefined;

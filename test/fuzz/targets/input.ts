@@ -13,8 +13,8 @@ import type { LogEntry } from '../../../node/ingest/logs/formats/entry.ts';
 import { parseJsonLine } from '../../../node/ingest/logs/formats/json-lines.ts';
 import { isLogFormat } from '../../../node/ingest/logs/formats/names.ts';
 import { logParser } from '../../../node/ingest/logs/formats/parser.ts';
-import { asJsonLines } from '../../../node/ingest/logs/json-documents.ts';
-import { linesOf } from '../../../node/ingest/logs/lines.ts';
+import { rowsOf } from '../../../node/ingest/logs/json-documents.ts';
+import { type Line, linesOf } from '../../../node/ingest/logs/lines.ts';
 import { payloadOf } from '../../../node/ingest/logs/syslog.ts';
 import { parseNetwork } from '../../../protocol/cluster/charter/geography.ts';
 import { methodsReturning } from '../../integration/admin/rpc/samples.ts';
@@ -75,9 +75,9 @@ async function pieces(input: Uint8Array): Promise<string> {
     const stream = (async function* () {
       for (let at = 0; at < input.length; at += size) yield input.subarray(at, at + size);
     })();
-    const lines: (string | undefined)[] = [];
-    for await (const batch of linesOf(stream, 300)) lines.push(...batch);
-    return JSON.stringify(lines.map((line) => line ?? null));
+    const lines: Line[] = [];
+    for await (const batch of linesOf(stream, 'raw', 300)) lines.push(...batch);
+    return JSON.stringify(lines);
   };
   mustHold((await read(7)) === (await read(10_000)), 'lines depend on chunk boundaries');
   return 'read';
@@ -113,7 +113,8 @@ export const inputTargets: readonly Target[] = [
     ].map(bytesOf),
     maxBytes: 64 * 1024,
     async run(input) {
-      const [line = ''] = textOf(await buffer(asJsonLines(Readable.from([input])))).split('\n');
+      const [line = ''] = (await Readable.from(rowsOf(Readable.from([input]))).toArray()).flat();
+      if (typeof line !== 'string') return line.fault;
       return observed(logParser('auto', 'd')(line) ?? 'header');
     },
   },

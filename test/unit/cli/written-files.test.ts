@@ -1,6 +1,7 @@
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Readable } from 'node:stream';
 import { afterAll, describe, expect, it } from 'vitest';
 import { purge } from '../../../node/admin/rpc/methods/purge.ts';
 import { readPublished } from '../../../node/cli/simulation/published.ts';
@@ -8,6 +9,7 @@ import { explainConfig } from '../../../node/config/config.ts';
 import { unitWarning } from '../../../node/config/units.ts';
 import { decodeWritten } from '../../../node/config/written-text.ts';
 import { parseZoneFile } from '../../../node/dns/zones/file.ts';
+import { linesOf } from '../../../node/ingest/logs/lines.ts';
 import { openLog } from '../../../node/platform/log.ts';
 import { ListReader } from '../../../protocol/replication/preload/list.ts';
 import { SAMPLES } from '../../integration/admin/rpc/samples.ts';
@@ -27,19 +29,29 @@ describe('A written file', () => {
   const text = 'a = "café €"\n';
   const utf16 = (marked: string) => Buffer.from(marked, 'utf16le');
 
-  it.each([
-    ['UTF-8 with a mark', Buffer.from(`\ufeff${text}`)],
-    ['UTF-16', utf16(`\ufeff${text}`)],
-    ['UTF-16 without a mark', utf16(text)],
-    ['big-endian UTF-16', utf16(`\ufeff${text}`).swap16()],
-    ['lines that end in CR', Buffer.from(text.replace('\n', '\r'))],
-  ])('may be in %s', (_, content) => expect(decodeWritten(content)).toEqual({ text }));
+  it.each([text, `\ufeff${text}`])('may be in UTF-8, with or without a mark', (marked) =>
+    expect(decodeWritten(Buffer.from(marked))).toBe(text),
+  );
 
-  it('may be in Windows-1252, with a warning', () =>
-    expect(decodeWritten(Buffer.from('#\na = "caf\xe9 \x80"\n', 'latin1'))).toEqual({
-      text: `#\n${text}`,
-      warning: expect.stringContaining('line 2 is not UTF-8'),
-    }));
+  const OTHERS = [
+    ['UTF-16', utf16(`\ufeff${text}`)],
+    ['UTF-16 without a mark', utf16('a = 1\n')],
+    ['lines that end in CR', Buffer.from(`# a\r${text}`)],
+  ] as const;
+
+  it.each([...OTHERS, ['Windows-1252', Buffer.from('a = "caf\xe9"\n', 'latin1')] as const])(
+    'is refused by name in %s',
+    async (_, content) => {
+      const file = written(content);
+      expect(() => explainConfig({ file })).toThrow(new RegExp(`${file}: .*save the file as UTF-8`));
+      const lines = (await Readable.from(linesOf(Readable.from([content]), 'written')).toArray()).flat();
+      expect(lines[0]).toEqual({ fault: expect.stringContaining('save the file as UTF-8') });
+    },
+  );
+
+  it.each(OTHERS)('is no zone file in %s', (_, content) =>
+    expect(() => parseZoneFile(content, 'a.test')).toThrow('save the file as UTF-8'),
+  );
 
   it('is refused by its size before it is read', () => {
     const file = written('');
@@ -62,9 +74,7 @@ describe('A written file', () => {
   );
 
   it.each([['rules'], ['config', '--config']])('gets the warnings of its rules from %s', async (...args) => {
-    const file = written(
-      utf16(`\ufeff${SITE}rules = [{ path = ["/é/.*"], cookie = ["a,b"], respond = 403 }]`),
-    );
+    const file = written(`${SITE}rules = [{ path = ["/é/.*"], cookie = ["a,b"], respond = 403 }]`);
     expect(await presage([...args, file], { cwd })).toMatchObject({
       code: 0,
       err: expect.stringContaining('warning: site shop, rule rule-1: cookie "a,b"'),

@@ -12,10 +12,6 @@ const serve = (file: string | Buffer, options: WorldOptions = {}) =>
 const encode = (type: TypeName, value: string) => rdataBytes(type, value, nameBytes(ZONE));
 
 describe('A zone file', () => {
-  it.each(['\r\r\n', '\r', '\n\r'])('continues after the stray carriage return in %j', (end) => {
-    expect(serve(`a A 192.0.2.1${end}b A 192.0.2.2\r\n`).ask('b.example.com', 'A').answers).toHaveLength(1);
-  });
-
   it('keeps bytes beyond ASCII, and skips a byte order mark', () => {
     const file = Buffer.from('\xef\xbb\xbfa TXT caf\xe9 \xe2\x80\xa8', 'latin1');
     expect(serve(file).ask('a.example.com', 'TXT').answers![0]!.data).toEqual([

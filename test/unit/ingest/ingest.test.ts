@@ -1,3 +1,4 @@
+import { Readable } from 'node:stream';
 import { gzipSync, zstdCompressSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
 import { parseCombined } from '../../../node/ingest/logs/formats/combined.ts';
@@ -245,8 +246,42 @@ describe('readLog', () => {
     expect((await read(`{"at":${AT},"client":"c","url":"/"}`)).found).toHaveLength(1);
   });
 
-  it.each(['utf8', 'utf16le'] as const)('skips the byte order mark of %s', async (encoding) => {
-    expect(await read(Buffer.from(`\ufeff${LINE}\n`, encoding), {}, 1)).toEqual(await read(LINE));
+  it('skips the byte order mark', async () => {
+    expect(await read(Buffer.from(`\ufeff${LINE}\n`), {}, 1)).toEqual(await read(LINE));
+  });
+
+  it.each([Buffer.from(`\ufeff${LINE}\n`, 'utf16le'), `${LINE}\r${LINE}\r`])(
+    'says to save a log in UTF-16, or with lines that end in CR, as UTF-8',
+    async (content) => {
+      const reasons: string[] = [];
+      const pieces = Readable.from([Buffer.from(content)]);
+      expect(
+        await Readable.from(readLog(pieces, { malformed: (_, why) => reasons.push(why) })).toArray(),
+      ).toEqual([]);
+      expect(reasons[0]).toContain('save the file as UTF-8');
+    },
+  );
+
+  const rows = ['/a', '/b', '/c', '/d'].map((url) => ({ at: AT, client: 'c', url }));
+  describe.each([
+    ['lines', rows.map((row) => JSON.stringify(row)).join('\n')],
+    ['an indented array', JSON.stringify(rows, null, 2)],
+    ['an array with a row in each line', `[\n${rows.map((row) => JSON.stringify(row)).join(',\n')}\n]\n`],
+    ['the wrappers of Azure', rows.map((row) => JSON.stringify({ records: [row] })).join('\n')],
+  ])('with JSON in %s', (_, text) => {
+    it.each(['"/\0b"', '\xff"/b"', '"/"b"', '"/b'])('loses only the row that has %j', async (damaged) => {
+      for (const size of [1, 7, 1_000]) {
+        const lines: number[] = [];
+        const bytes = Buffer.from(text.replace('"/b"', damaged), 'latin1');
+        const pieces = Array.from({ length: Math.ceil(bytes.length / size) }, (_, at) =>
+          bytes.subarray(at * size, (at + 1) * size),
+        );
+        const found = await Readable.from(
+          readLog(Readable.from(pieces), { malformed: (line) => lines.push(line) }),
+        ).toArray();
+        expect([found.flat().map(({ url }) => url), lines]).toEqual([['/a', '/c', '/d'], [2]]);
+      }
+    });
   });
 
   it('keeps bytes that are not UTF-8', async () => {
@@ -297,7 +332,7 @@ describe('readLog', () => {
     ['CSV', 'time,client_ip,host,url,status,bytes\n2015-05-17 10:05:03,192.0.2.9,h,/a?b,200,12.0'],
     [
       'a spreadsheet',
-      'sep=;\r"Date";"Time";"Client IP";"Note";"URL";"Status";"Bytes"\r;;;;;;\r2015-05-17;10:05:03;192.0.2.9;"a;""b"" c";"http://h/a?b";200;12\r',
+      'sep=;\r\n"Date";"Time";"Client IP";"Note";"URL";"Status";"Bytes"\r\n;;;;;;\r\n2015-05-17;10:05:03;192.0.2.9;"a;""b"" c";"http://h/a?b";200;12\r\n',
     ],
     ['a JSON array', JSON.stringify([ROW])],
     ['an indented JSON array', JSON.stringify([ROW], null, 2)],

@@ -16,8 +16,8 @@ it('does not copy the start of a stream again for each piece', async () => {
   expect(buffers.size).toBeLessThan(20);
 });
 
-it.each(['\n', '\r\n', '\r'])('finds the line end %j across pieces', async (end) => {
+it.each(['\n', '\r\n'])('finds the line end %j across pieces', async (end) => {
   const lines = [];
-  for await (const batch of linesOf(byteByByte(`first${end}second${end}`))) lines.push(...batch);
+  for await (const batch of linesOf(byteByByte(`first${end}second${end}`), 'raw')) lines.push(...batch);
   expect(lines).toEqual(['first', 'second']);
 });

@@ -23,7 +23,10 @@ it('joins fragments, answers a ping between them, skips a large message, and end
     };
     subscribe(server.url, subscriber, new AbortController().signal, undefined);
   });
-  expect([messages, reason]).toEqual([['aä', undefined, 'last'], 'a malformed frame']);
+  expect([messages, reason]).toEqual([
+    ['aä', undefined, 'last'],
+    expect.stringContaining('Invalid WebSocket frame'),
+  ]);
   const frame = await pong.promise;
   expect([frame[0], frame[1], frame[2]! ^ frame[6]!]).toEqual([0x8a, 0x81, 7]);
 });
