@@ -87,7 +87,6 @@ interface Ending {
 interface Subject {
   /** For messages. */
   readonly name: string;
-  readonly warnings: readonly string[];
   /** Whether a person is asked about risks, who would otherwise have to repeat the command with `--force`. */
   readonly asks?: boolean;
   open(run: string): Promise<ApplyTarget>;
@@ -107,7 +106,7 @@ export function applyCommand(command: Command, io: CommandIo, ending: Ending): v
       const path = resolve(io.cwd, file);
       const toml = readToml(path, 'CHARTER_INVALID');
       const open = (run: string) => targetOf(run, path, toml, options, io);
-      return end(apply({ name: file, warnings: toml.warnings, open }, options, io), ending);
+      return end(apply({ name: file, open }, options, io), ending);
     });
 }
 
@@ -126,7 +125,7 @@ export function rollbackCommand(command: Command, io: CommandIo, ending: Ending)
       const name = version === undefined ? 'the earlier version' : `version ${version}`;
       const asks = isAtTerminal(io) && !options.json && !options.force && !options.dryRun;
       const open = (run: string) => earlierTarget(run, version, asks && version === undefined, options, io);
-      return end(apply({ name, warnings: [], asks, open }, options, io), ending);
+      return end(apply({ name, asks, open }, options, io), ending);
     });
 }
 
@@ -186,7 +185,6 @@ async function apply(subject: Subject, options: ApplyOptions, io: CommandIo): Pr
     );
     for (const one of warnings) shown.add(one);
   };
-  warn(subject.warnings);
   const interrupted = new AbortController();
   const interrupt = () => interrupted.abort();
   const stopListening = () => void process.off('SIGINT', interrupt).off('SIGTERM', interrupt);

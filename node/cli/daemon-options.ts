@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { type Command, InvalidArgumentError } from 'commander';
 import { loadConfig } from '../config/config.ts';
 import { meansService, SERVICE, SERVICE_SOURCES } from '../config/implied.ts';
-import { parseDuration, parseRate, unitWarning } from '../config/units.ts';
+import { parseDuration, parseRate } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 
 /** Adds the options of commands that call a PoP, on this machine or with the operator's key. See `pop-client.ts`. */
@@ -69,14 +69,12 @@ export function duration(text: string): number {
   }
 }
 
-/** Parses a rate such as `250MB/s` into bytes per second. `Mb/s` is refused, because people mean bits by it. */
+/** Parses a rate such as `250MB/s` into bytes per second. */
 export function rate(text: string): number {
-  const refusal = new InvalidArgumentError('expected bytes per second, such as 250MB/s for 2 Gbit/s');
-  if (unitWarning(text)) throw refusal;
   try {
     return parseRate(text);
   } catch {
-    throw refusal;
+    throw new InvalidArgumentError('expected bytes per second, such as 250MB/s for 2 Gbit/s');
   }
 }
 

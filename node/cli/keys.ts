@@ -120,7 +120,7 @@ function charterCommand(command: Command, print: Print, io: CommandIo): void {
       const readers = await findReaders(made, operator.cluster.name, () => dataDirOf(options, io));
       // A cluster without PoPs has none of an earlier release.
       const isNew = made.version === 1 && (await issuedCertificates(operator)).length === 0;
-      const warnings = [...toml.warnings, ...made.warnings, ...(isNew ? [] : readers.warnings)];
+      const warnings = [...made.warnings, ...(isNew ? [] : readers.warnings)];
       print(options, { ...made, ...readers }, `${made.path}: version ${made.version}`, warnings);
     });
 }

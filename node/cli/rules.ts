@@ -63,12 +63,8 @@ export function rulesCommand(command: Command, io: CommandIo): void {
         command.error('error: expected either FILE or --preset');
       const url = preset === undefined ? second : first;
       if (preset !== undefined && url === undefined && !json) return void io.stdout.write(presetText(preset));
-      const warnings: string[] = [];
-      const sites =
-        preset === undefined
-          ? await sitesIn(resolve(io.cwd, first!), (one) => warnings.push(one))
-          : presetSites(preset);
-      warnings.push(...siteWarnings(sites));
+      const sites = preset === undefined ? await sitesIn(resolve(io.cwd, first!)) : presetSites(preset);
+      const warnings = [...siteWarnings(sites)];
       const [result, lines] = url === undefined ? listing(sites) : explanation(sites, url, options);
       io.stdout.write(`${json ? jsonText({ ...result, warnings }) : lines.map(printable).join('\n')}\n`);
       for (const warning of warnings) io.stderr.write(`warning: ${printable(warning)}\n`);
@@ -89,11 +85,10 @@ const presetSites = (preset: string): readonly Site[] =>
     sites: [{ id: 'default', hosts: ['*'], origin: 'http://origin', preset }],
   });
 
-async function sitesIn(file: string, warn: (warning: string) => void): Promise<readonly Site[]> {
+async function sitesIn(file: string): Promise<readonly Site[]> {
   const text = await readText(file, 'the file with the rules');
   if (text.startsWith('-----BEGIN')) return (await signedSites(dirname(file), file)).all;
-  const { table, warnings } = readToml(file);
-  for (const warning of warnings) warn(warning);
+  const { table } = readToml(file);
   if ('version' in table || 'regions' in table)
     return inFile(file, () => unsignedSites(table, dirname(file)));
   const config = loadConfig({ file });

@@ -1,23 +1,22 @@
 import { parse, TomlError } from 'smol-toml';
 import { coded, PresageError } from '../../protocol/core/errors.ts';
-import { unitWarning } from './units.ts';
+import { ambiguityOf, GROUPED } from './ambiguous.ts';
 import { readWritten } from './written-text.ts';
 
 /** Maximum size of a configuration file or a charter in TOML. */
 export const TOML_BYTES_MAX = 16 << 20;
-/** Maximum number of warnings about units in one file. */
-const WARNINGS_MAX = 10;
-/** Tables whose values are no settings of Presage. */
-const FOREIGN = /^(?:requestHeaders|responseHeaders)$/;
+/** Keys and tables whose values are no amounts, although they may look like one: a name may be "3M", and a latitude 50.110. */
+const NO_AMOUNTS =
+  /^(?:accessKeys|allow|body|cookies?|dataDir|defaultRegion|errorPages|headers?|id|key|name|normalise|originAuth|path|position|query|regions?|requestHeaders|responseHeaders|secret)$/;
+/** Such a number without quotes. The same digits in a text or a comment match too. */
+const BARE = new RegExp(`(?<=[=,[\\s][+-]?)${GROUPED.source}(?=[\\s,\\]}#]|$)`, 'g');
 
 export interface TomlFile {
   readonly text: string;
   readonly table: Record<string, unknown>;
-  /** About its units. */
-  readonly warnings: readonly string[];
 }
 
-/** Reads a file that the operator has written. Throws `CONFIG_INVALID`, or `code` if it is not TOML. */
+/** Reads a file that the operator has written. Throws `CONFIG_INVALID`, or `code` if it is not TOML or has an ambiguous amount. */
 export function readToml(
   file: string,
   code: 'CONFIG_INVALID' | 'CHARTER_INVALID' = 'CONFIG_INVALID',
@@ -30,10 +29,9 @@ export function readToml(
   }
   try {
     const table = parse(text);
-    const all = [...new Set(unitWarnings(table, ''))];
-    const more = all.length > WARNINGS_MAX ? [`${all.length - WARNINGS_MAX} more such warnings`] : [];
-    const units = [...all.slice(0, WARNINGS_MAX), ...more].map((one) => `${file}: ${one}`);
-    return { text, table, warnings: units };
+    const [ambiguous] = ambiguities(table, bareNumbersOf(text), '');
+    if (ambiguous) throw new PresageError(code, `${file}: ${ambiguous}`, { file });
+    return { text, table };
   } catch (error) {
     if (!(error instanceof TomlError)) throw error;
     const { message, line } = error;
@@ -52,13 +50,33 @@ function hintFor(line: string): string {
   return '';
 }
 
-function* unitWarnings(value: unknown, key: string): Iterable<string> {
-  if (Array.isArray(value)) for (const entry of value) yield* unitWarnings(entry, key);
-  else if (typeof value === 'object' && value !== null) {
-    for (const [name, entry] of Object.entries(value))
-      if (!FOREIGN.test(name)) yield* unitWarnings(entry, key ? `${key}.${name}` : name);
-  } else {
-    const warning = unitWarning(value);
-    if (warning) yield `${key} = ${warning}`;
+/** Returns a document in which each number that matches `BARE` has become a text, because parsing 1.000 gives only 1. */
+function bareNumbersOf(text: string): unknown {
+  const numbers: string[] = [];
+  // A number stays valid both as a value and inside a text, which quotes would not.
+  const marked = text.replace(BARE, (number) => `${numbers.push(number)}e300`);
+  const restore = (value: unknown): unknown => {
+    if (typeof value === 'number') return numbers[Math.round(Math.abs(value) / 1e300) - 1];
+    if (typeof value !== 'object' || value === null) return undefined;
+    return Object.fromEntries(Object.entries(value).map(([name, entry]) => [name, restore(entry)]));
+  };
+  return numbers.length > 0 ? restore(parse(marked)) : undefined;
+}
+
+/** Describes each ambiguous amount below a key. `bare` is the same part of `bareNumbersOf`. */
+function* ambiguities(value: unknown, bare: unknown, key: string): Iterable<string> {
+  if (typeof value === 'object' && value !== null) {
+    for (const [name, entry] of Object.entries(value)) {
+      const path = Array.isArray(value) ? key : key ? `${key}.${name}` : name;
+      if (!NO_AMOUNTS.test(name)) yield* ambiguities(entry, (bare as Record<string, unknown>)?.[name], path);
+    }
+    return;
   }
+  const isQuoted = typeof value === 'string';
+  const written = isQuoted ? value : bare;
+  const ambiguity = typeof written === 'string' && ambiguityOf(written);
+  if (ambiguity)
+    yield isQuoted
+      ? `${key} = "${written}": ${ambiguity}`
+      : `${key} = ${written}: ${ambiguity.replaceAll('"', '')}`;
 }

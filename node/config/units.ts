@@ -31,21 +31,6 @@ export function parseRate(raw: unknown): number {
   }
 }
 
-/** Returns a value with a warning if its unit means something else than people expect. Releases have accepted these. */
-export function unitWarning(raw: unknown): string | undefined {
-  const [, size] = (typeof raw === 'string' && /^([\d.]+ ?(?:[kKMGT]i?)?B) ?\/ ?1?m$/.exec(raw)) || [];
-  if (size) return `"${raw}" means a minute. Write "${size}/60s" for that, or "${size}/30d" for a month.`;
-  const [, amount, unit = ''] =
-    (typeof raw === 'string' && /^\s*\+?([\d.]+)\s*([a-z/]+)\s*$/i.exec(raw)) || [];
-  if (unit === 'M')
-    return `"${raw}" means minutes. Write "${amount}m" for those, or "${30 * Number(amount)}d" for months.`;
-  if (/^[1-9]\d{0,2}\.\d00$/.test(amount ?? '') && /^(?:[kmgt]i?b(?:\/s)?|ms|[smhd])$/i.test(unit))
-    return `"${raw}" means ${Number(amount)}${unit}. Write that, or "${amount?.replace('.', '')}${unit}".`;
-  if (!/^[kmgtKMGT]i?b\/s$/.test(unit)) return undefined;
-  const bytes = unit.replace(/^[mgt]|b/g, (letter) => letter.toUpperCase());
-  return `"${raw}" means bytes. Write "${amount}${bytes}" for those, or "${Number(amount) / 8}${bytes}" for as many bits.`;
-}
-
 /** Parses `HOST:PORT`, `[IPV6]:PORT` or `:PORT` (all addresses). Returns `undefined` for `off` or empty text. */
 export function parseEndpoint(raw: unknown): Endpoint | undefined {
   const text = String(raw).trim();

@@ -45,7 +45,8 @@ A variable is \`PRESAGE_\` and the key, in capitals and with underscores: \`stor
 | MULTIADDR | \`/ip4/192.0.2.10/tcp/7400\`, or \`/dns4/fra1.example.net/tcp/7400\` |
 | PATH | Relative to the directory of the file, or to the current directory for flags and variables |
 
-Lists are arrays in the file, repeated flags, or variables with commas.
+Lists are arrays in the file, repeated flags, or variables with commas. Save every file as UTF-8. An amount with two readings,
+such as \`1.000GB\`, \`1M\` or \`100Mb/s\`, is refused.
 `;
 
 const RPC = `# RPC

@@ -210,7 +210,10 @@ export class PurgeApi {
     // A list involves every PoP, so it costs the purges of a second.
     this.#charge(sender, RATE.perSecond);
     const numbers = Object.fromEntries(
-      [...new URLSearchParams(query)].map(([name, value]) => [name, Number(value)]),
+      [...new URLSearchParams(query)].map(([name, value]) => [
+        name,
+        /^\d+$/.test(value) ? Number(value) : value,
+      ]),
     );
     const { purges, unreachable } = await this.#deps.purges({ ...numbers, site });
     // A surrogate key that was purged in all sites may belong to another one.

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import { coded, ERRORS, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
+import { ambiguityOf } from '../../config/ambiguous.ts';
 import { nearest } from '../../config/spelling.ts';
 import type { CallContext, RpcMethod } from './methods/method.ts';
 import { jsonSchema } from './openrpc.ts';
@@ -86,12 +87,20 @@ export function createDispatcher(
   return {
     async answer(body, context) {
       let request: unknown;
+      let ambiguous: string | undefined;
       try {
         request = JSON.parse(body);
+        ambiguous = ambiguousCount(body);
       } catch (error) {
         const reason = new PresageError('RPC_PARAMS', 'the request is not JSON', {}, error);
         failed('unknown', reason);
         return JSON.stringify(failure(null, PARSE, reason));
+      }
+      if (ambiguous) {
+        const reason = new PresageError('RPC_PARAMS', ambiguous);
+        failed('unknown', reason);
+        const id = v.is(requestSchema, request) ? request.id : null;
+        return JSON.stringify(failure(id ?? null, INVALID_PARAMS, reason));
       }
       if (!Array.isArray(request)) {
         const single = await reply(request, context);
@@ -110,6 +119,18 @@ export function createDispatcher(
       return replies.length === 0 ? undefined : `[${replies.join(',')}]`;
     },
   };
+}
+
+/** Describes a count such as 10.000, which would pass for 10. `strength` is the only parameter that may have a fraction. */
+function ambiguousCount(body: string): string | undefined {
+  let found: string | undefined;
+  if (!/\d\.000\b/.test(body)) return undefined;
+  JSON.parse(body, (key, value, { source = '' }: { source?: string } = {}) => {
+    const ambiguity = Number.isInteger(value) && key !== 'strength' && ambiguityOf(source);
+    if (ambiguity) found ??= `${key}: ${source}: ${ambiguity.replaceAll('"', '')}`;
+    return value;
+  });
+  return found;
 }
 
 function stringify(reply: Reply, { isReadOnly }: CallContext): string {

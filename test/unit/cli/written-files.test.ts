@@ -6,7 +6,6 @@ import { afterAll, describe, expect, it } from 'vitest';
 import { purge } from '../../../node/admin/rpc/methods/purge.ts';
 import { readPublished } from '../../../node/cli/simulation/published.ts';
 import { explainConfig } from '../../../node/config/config.ts';
-import { unitWarning } from '../../../node/config/units.ts';
 import { decodeWritten } from '../../../node/config/written-text.ts';
 import { parseZoneFile } from '../../../node/dns/zones/file.ts';
 import { linesOf } from '../../../node/ingest/logs/lines.ts';
@@ -62,16 +61,10 @@ describe('A written file', () => {
   it('names curly quotes as the cause of an error', () =>
     expect(() => explainConfig({ file: written('name = “fra1”') })).toThrow('curly quotes'));
 
-  it.each([
-    [
-      `${SITE}lifetime = "1M"`,
-      'sites.lifetime = "1M" means minutes. Write "1m" for those, or "30d" for months.',
-    ],
-    ['mirror.bandwidth = "100Mb/s"', 'Write "100MB/s" for those, or "12.5MB/s" for as many bits.'],
-    ['dataDir = "~/presage"', `"~/presage" means ${cwd}/~/presage`],
-  ])('gets a warning for %s', (toml, warning) =>
-    expect(explainConfig({ file: written(toml) }).warnings).toEqual([expect.stringContaining(warning)]),
-  );
+  it('gets a warning for a path that only a shell understands', () =>
+    expect(explainConfig({ file: written('dataDir = "~/presage"') }).warnings).toEqual([
+      expect.stringContaining(`"~/presage" means ${cwd}/~/presage`),
+    ]));
 
   it.each([['rules'], ['config', '--config']])('gets the warnings of its rules from %s', async (...args) => {
     const file = written(`${SITE}rules = [{ path = ["/é/.*"], cookie = ["a,b"], respond = 403 }]`);
@@ -105,18 +98,6 @@ it.each([false, true])('logs no character that controls a terminal, readable: %s
   };
   openLog({ readable, destination: { write } }).warn('a\x9b', { reason: 'b\u202e' });
   expect(line).toMatch(/^[ -~]+\n$/);
-});
-
-it.each([
-  ['100mb/s', '"12.5MB/s"'],
-  ['1.000GB', '"1000GB"'],
-  ['+2M', '"60d"'],
-  ['1TB/m', '"1TB/30d"'],
-])('proposes for %s what was probably meant', (typed, meant) => expect(unitWarning(typed)).toContain(meant));
-
-it('warns of the unit of an option', async () => {
-  const { err } = await presage(['release', 'list.txt', '--keep=1M', '--data-dir', '/nonexistent']);
-  expect(err).toContain('warning: --keep "1M" means minutes');
 });
 
 it('names a no-break space in a zone file', () =>
