@@ -3,7 +3,7 @@ import type { Piece } from '../../../protocol/core/ports/extents.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import { NO_BODY, type Reply } from '../cache/reply.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
-import { type ByteRange, contentRange, partHead, partsEnd } from '../semantics/ranges.ts';
+import { type ByteRange, contentRange, fieldsOfFile, partHead, partsEnd } from '../semantics/ranges.ts';
 import { rangesOf } from '../semantics/requested-ranges.ts';
 import { evaluate } from '../semantics/validators.ts';
 
@@ -46,7 +46,7 @@ export function withoutBody(reply: Reply, status: number, added: Fields = []): R
   // Keep all fields of a response that has just arrived. Its client must not miss one such as Set-Cookie.
   const kept = reply.source.stored
     ? reply.fields.filter(([name]) => WITH_304.has(name) || CROSS_ORIGIN.test(name))
-    : reply.fields;
+    : fieldsOfFile(reply.fields);
   return { ...reply, status, fields: [...kept, ...added], body: NO_BODY };
 }
 
@@ -56,7 +56,7 @@ function onePart(reply: Reply, range: ByteRange, size: number): Reply {
   return {
     ...reply,
     status: 206,
-    fields: [...reply.fields, ['content-range', contentRange(range, size)]],
+    fields: [...fieldsOfFile(reply.fields), ['content-range', contentRange(range, size)]],
     body: {
       size: end - start,
       whole: body.whole?.subarray(start, end),
@@ -83,7 +83,7 @@ function severalParts(reply: Reply, ranges: readonly ByteRange[], size: number):
     ...reply,
     status: 206,
     fields: [
-      ...reply.fields.filter(([name]) => name !== 'content-type'),
+      ...fieldsOfFile(reply.fields).filter(([name]) => name !== 'content-type'),
       ['content-type', `multipart/byteranges; boundary=${BOUNDARY}`],
     ],
     body: { size: length, read },

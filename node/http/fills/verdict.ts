@@ -120,7 +120,7 @@ function verdictOnHeaders(
   if (end === 'doubtful' && wasEndless && known.wasNotReusable) return unstorable('event-stream', 'reason');
   if (file && policy.omit.some((name) => VERSION_FIELDS.has(name))) return unstorable('private', 'reason');
   const fields = storedFields(response, policy.omit);
-  const headers = file ? headFields(fields, file.size) : fields;
+  const headers = file ? headFields({ status, headers: fields }, file.size) : fields;
   if (!areStorable(headers)) return unstorable('size', 'reason');
   const tags = surrogateKeysOf(headers);
   if (!tagsFit(tags)) {

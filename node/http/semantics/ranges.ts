@@ -15,7 +15,11 @@ export interface ContentRange extends ByteRange {
 }
 
 /** Fields that describe the bytes of one message, and are wrong for other ranges. */
-export const OF_MESSAGE = /^content-(?:range|length|md5|digest)$/;
+export const OF_MESSAGE =
+  /^(?:content-(?:range|length|md5|digest)|x-amz-checksum-.*|x-ms-content-crc64|signature(?:-input)?)$/;
+
+/** Returns the fields of a response that also hold for another range of its file. */
+export const fieldsOfFile = (fields: Fields): Fields => fields.filter(([name]) => !OF_MESSAGE.test(name));
 
 /**
  * Parses Range for a body of `size` bytes (RFC 9110 §14.1.2). Returns `undefined` if the field must be ignored

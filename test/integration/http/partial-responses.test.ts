@@ -95,3 +95,27 @@ describe('Partial responses', () => {
     expect([await read('-5'), await isKept('-5')]).toEqual(['56789', false]);
   });
 });
+
+describe('A range of a stored file', () => {
+  const OF_MESSAGE = {
+    'x-amz-checksum-crc32': 'AAAAAA==',
+    'content-digest': 'sha-256=:AA==:',
+    'content-md5': 'AA==',
+  };
+  const OF_FILE = { 'repr-digest': 'sha-256=:AA==:', 'accept-ranges': 'bytes', ...TAGGED };
+
+  it.each([10, 9 << 20])('has none of the checksums of the 200 with its %i bytes', async (size) => {
+    await begin((_, response) => {
+      response
+        .writeHead(200, { ...FRESH, ...OF_MESSAGE, ...OF_FILE, 'content-length': size })
+        .end(Buffer.alloc(size));
+    });
+    for (const _ of ['miss', 'hit'])
+      expect((await get('/a')).headers['x-amz-checksum-crc32']).toBe('AAAAAA==');
+    for (const range of ['bytes=4-7', 'bytes=0-1,8-9']) {
+      const { status, headers } = await get('/a', { range });
+      expect([status, headers['repr-digest']]).toEqual([206, OF_FILE['repr-digest']]);
+      expect(Object.keys(headers).filter((name) => name in OF_MESSAGE)).toEqual([]);
+    }
+  });
+});

@@ -218,7 +218,7 @@ export class Slicer {
     // The hash proves the whole file, but not a slice.
     if (size <= options.maxObjectBytes && namedHashOf(request.resolved.key)) return undefined;
     const variant = variantFor(request.lines, { ...response, status: 200 });
-    const headers = headFields(response.headers, size);
+    const headers = headFields(response, size);
     const file = fileOfHead({ key: request.resolved.key, variant, status: HEAD_STATUS, headers });
     const isUsable =
       file &&
@@ -237,7 +237,7 @@ export class Slicer {
     const response = {
       ...fetched.response,
       status: HEAD_STATUS,
-      headers: headFields(fetched.response.headers, file.size),
+      headers: headFields(fetched.response, file.size),
       length: STORED_HEAD_BYTES,
       body: head ? Readable.from([head, suffix]) : download.cut(HEAD_RANGE, fill.waiters, suffix),
     };
@@ -307,9 +307,15 @@ export class Slicer {
   }
 }
 
-/** Returns the fields of a head, given those of a response with any part of the file. */
-export const headFields = (headers: Fields, size: number): Fields => [
-  ...headers.filter(([name]) => name !== 'accept-ranges' && !OF_MESSAGE.test(name)),
+/** Returns the fields of a head, given a response with any part of the file. The checksums of a 200 hold for the file. */
+export const headFields = (
+  { status, headers }: Pick<OriginResponse, 'status' | 'headers'>,
+  size: number,
+): Fields => [
+  ...headers.filter(
+    ([name]) =>
+      name !== 'accept-ranges' && (!OF_MESSAGE.test(name) || (status === 200 && name.startsWith('x-'))),
+  ),
   ['accept-ranges', 'bytes'],
   ['content-range', contentRange(HEAD_RANGE, size)],
 ];
