@@ -22,7 +22,7 @@ import {
 import { heldFor } from '../messages/stopwatch.ts';
 import { declareTimeouts, HEADERS_TIMEOUT_MS, type Timeouts } from '../messages/timeouts.ts';
 import type { Transit } from '../messages/transit.ts';
-import { connectPaced } from './paced-parser.ts';
+import { connectPaced, stopParsing } from './paced-parser.ts';
 import { startInTurn, waitingOn } from './pipelining.ts';
 import { pump } from './pump.ts';
 import { feed, restoreMethod } from './purge-methods.ts';
@@ -141,7 +141,9 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
     if (error.code?.endsWith('_TIMEOUT')) timeouts.head.reject();
     onClientError(error, socket, deps);
   });
-  server.on('upgrade', (message: IncomingMessage, socket: Socket, early: Buffer) => {
+  server.on('upgrade', (message: IncomingMessage, socket: Socket, parsed: Buffer) => {
+    // Copy the bytes, because the next read of any connection overwrites them.
+    const early = Buffer.concat([parsed, stopParsing(socket)]);
     // A handshake cannot be pipelined behind a response in progress.
     if (responseOn(socket)) socket.destroy();
     else acceptUpgrade(message, early, deps.handle, () => connectPaced(server, socket));

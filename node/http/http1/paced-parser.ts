@@ -10,14 +10,19 @@ import { canShareBuffer, readIntoSharedBuffer } from '../messages/shared-buffer.
 const HEADS_MAX = 16;
 /** The end of a head. A body that contains it only arrives in smaller pieces. */
 const HEAD_END = Buffer.from('\n\r\n');
+const NO_BYTES = Buffer.alloc(0);
 
 /** The undocumented properties that Node's server adds to a socket. */
 interface ParsedSocket extends Socket {
-  /** Null after an upgrade. */
-  readonly parser?: object | null;
   /** Whether responses have piled up. The parser must then get no bytes. */
   readonly _paused?: boolean;
 }
+
+/** For each connection, the function behind `stopParsing`. */
+const stoppers = new WeakMap<Socket, () => Buffer>();
+
+/** Takes a connection from its parser during an upgrade. Returns the bytes that were read, and that the parser has not got. */
+export const stopParsing = (socket: Socket): Buffer => stoppers.get(socket)!();
 
 function pieceLength(bytes: Buffer): number {
   let end = 0;
@@ -32,26 +37,30 @@ function pieceLength(bytes: Buffer): number {
 /** Lets `server` read a connection, and returns a function that gives it bytes which were read before. */
 export function connectPaced(server: Server, socket: ParsedSocket): (bytes: Buffer) => void {
   server.emit('connection', socket);
-  const { parser } = socket;
   const parse = socket.listeners('data').at(-1) as (bytes: Buffer) => void;
-  const received = (bytes: Buffer): void => {
-    let rest = bytes;
-    while (rest.length > 0 && socket.parser === parser && !socket._paused && !socket.isPaused()) {
-      const length = pieceLength(rest);
-      parse(rest.subarray(0, length));
-      rest = rest.subarray(length);
-      // The connection ends, as after a malformed request.
-      if (!socket.writable) return;
-    }
-    const isUpgraded = socket.parser !== parser;
-    if (isUpgraded) {
-      socket.off('data', received);
-      stopSharing?.();
-    }
-    if (rest.length === 0) return;
-    if (isUpgraded) socket.unshift(Buffer.concat([socket.read() ?? Buffer.alloc(0), rest]));
-    else socket.pause().unshift(Buffer.from(rest));
+  let rest: Buffer = NO_BYTES;
+  const takeRest = (): Buffer => {
+    const taken = rest;
+    rest = NO_BYTES;
+    return taken;
   };
+  const received = (bytes: Buffer): void => {
+    rest = bytes;
+    while (rest.length > 0 && !socket._paused && !socket.isPaused()) {
+      const piece = rest.subarray(0, pieceLength(rest));
+      rest = rest.subarray(piece.length);
+      parse(piece);
+      // The connection ends, as after a malformed request.
+      if (!socket.writable) takeRest();
+    }
+    const waiting = takeRest();
+    if (waiting.length > 0) socket.pause().unshift(Buffer.from(waiting));
+  };
+  stoppers.set(socket, () => {
+    socket.off('data', received);
+    stopSharing?.();
+    return takeRest();
+  });
   // A further listener also stops the parser from reading the socket directly.
   socket.on('data', received).off('data', parse);
   // Parse a read in place, because a copy would slow uploads. Only bytes that must wait are copied into the stream.

@@ -52,7 +52,6 @@ export function acceptUpgrade(
     response.emit('close');
     takeBack();
   });
-  // The next read of any connection overwrites these bytes.
-  socket.unshift(Buffer.from(early));
+  socket.unshift(early);
   handle(message, response);
 }

@@ -5,6 +5,7 @@ import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { connectPaced } from '../../../node/http/http1/paced-parser.ts';
 import { startInTurn } from '../../../node/http/http1/pipelining.ts';
+import { startEdge } from '../../support/edge-under-test.ts';
 import { freePort } from '../../support/ports.ts';
 
 /** Sends bytes to Node's server, and returns all that it sends back. */
@@ -47,3 +48,30 @@ describe("Node's server", () => {
     expect(received.match(/<\w+>/g)).toEqual(['<true>', '<false>']);
   });
 });
+
+it.each([0, 1])(
+  'sends the bytes behind an upgrade once and in order, with %i HTTP threads',
+  async (threads) => {
+    const received = Promise.withResolvers<string>();
+    const origin = createHttpServer().on('upgrade', (_, socket, early) => {
+      socket.write('HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n');
+      let bytes = String(early);
+      socket.on('data', (piece) => {
+        bytes += piece;
+        if (!bytes.endsWith('.')) return;
+        received.resolve(bytes);
+        socket.destroy();
+      });
+    });
+    const port = await freePort();
+    await once(origin.listen(port, '127.0.0.1'), 'listening');
+    const under = await startEdge({ origin: `http://127.0.0.1:${port}`, threads });
+    onTestFinished(() => under.close().then(() => void origin.close()));
+    const sent = `${Array.from({ length: 100 }, (_, at) => `${at}\r\n\r\n`).join('')}.`;
+    const client = connect(under.port, '127.0.0.1').on('error', () => undefined);
+    client
+      .resume()
+      .write(`GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n${sent}`);
+    expect(await received.promise).toBe(sent);
+  },
+);
