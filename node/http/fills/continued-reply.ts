@@ -20,6 +20,9 @@ import { sharedRequest, unchangedRequest } from './requests.ts';
 // again, where it collapses with those of the other readers, and finds the remaining peers. Then it asks the origin.
 // A personal request or a range that reads shared bytes asks the origin for those first, because its miss may bring a response
 // for this client alone, which could not continue them.
+//
+// A personal response is cut if the origin breaks it off, as without a cache. A second request could renew the client's
+// session, and the new cookie would never reach it.
 
 /** Times that a reply takes the path of a miss again. */
 const MISSES_MAX = 2;
@@ -104,6 +107,7 @@ export function originAsSource(
 function offerOf({ deps }: EdgeContext, { status, fields, body, source }: Reply): BodyOffer<Piece> {
   const replica = source.stored?.replica;
   const length = body.size ?? (Number(firstOf(fields, 'content-length')) || undefined);
+  const isOwn = body.isPassed || source.isForOnePerson || source.stored?.isParticular;
   return {
     status,
     headers: fields,
@@ -112,12 +116,12 @@ function offerOf({ deps }: EdgeContext, { status, fields, body, source }: Reply)
     hash: source.stored?.file ? undefined : replica?.content,
     readers() {
       if (replica && !deps.index.isTrusted(replica)) return undefined;
-      return body.isPassed || source.isForOnePerson || source.stored?.isParticular ? 'client' : 'all';
+      return isOwn ? 'client' : 'all';
     },
     read: body.isPassed
       ? forwardOnly(body.read(), length)
       : (start, end, hasChoice) =>
-          hasChoice && body.follow ? body.follow(start, end) : body.read(start, end),
+          hasChoice && body.follow && !isOwn ? body.follow(start, end) : body.read(start, end),
   };
 }
 
@@ -137,13 +141,14 @@ export function continuedReply(
   async function* read(start = 0, end = size): AsyncGenerator<Piece> {
     const offer = offerOf(context, first);
     const origin = originAsSource(context, exchange, offer);
+    const isOwn = offer.readers() === 'client';
     let [last, misses, hasBegun] = [first, 0, false];
     const sources: Sources<Piece> = {
       pause: (ms, totalMs) => origin.pause(misses < MISSES_MAX ? 0 : ms, totalMs),
       // Continue only after the first byte; before it, another reply can take over.
       // If the origin fails a client's own request for a small file, that client gets the failure.
       mayContinue: ({ code }) =>
-        hasBegun && (source.isCollapsed || !code.startsWith('ORIGIN_') || misses > 0),
+        hasBegun && (!code.startsWith('ORIGIN_') || (!isOwn && (source.isCollapsed || misses > 0))),
       async next(range, failure) {
         const skipsMiss = misses === 0 && wouldBePassed && offer.readers() === 'all';
         if (misses++ >= MISSES_MAX || skipsMiss || !last.fallback || failure.code === 'ORIGIN_CHANGED')
@@ -157,7 +162,6 @@ export function continuedReply(
       status === 200 && body.size !== undefined && hasStrongValidator(fields, offer.receivedAt);
     // Under forward auth, the next source gets the client's credentials, and so may send a response for it alone.
     // A client's own bytes may keep their validator when its session has ended.
-    const isOwn = offer.readers() === 'client';
     const needsProof = !isStrong || lane === 'authorized' || isOwn;
     const isCompared = source.stored ? end - start === size : source.isCollapsed && needsProof;
     const checksum = isCompared ? new BodyChecksum() : undefined;

@@ -2,11 +2,12 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { ArrivingBody } from '../messages/origin-body.ts';
 import { cacheControlOf } from '../semantics/cache-control.ts';
-import { type Fields, withoutFields } from '../semantics/fields.ts';
+import { type Fields, firstOf, withoutFields } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
 import { rangeIn } from '../semantics/ranges.ts';
-import { NARROWING } from '../semantics/request-fields.ts';
+import { CREDENTIALS, NARROWING } from '../semantics/request-fields.ts';
 import { hasStrongValidator, preferredValidator } from '../semantics/validators.ts';
+import { varyNames } from '../semantics/vary.ts';
 import type { Routed, Send } from './attempt.ts';
 import { BodyChecksum } from './body-checksum.ts';
 import { type BodyOffer, BodyReader, forwardOnly, placeOf, type Sources } from './body-reader.ts';
@@ -26,6 +27,7 @@ export const resuming =
       const isStrong = hasStrongValidator(response.headers, response.receivedAt);
       // Resume only public responses, because a personal one may come from a link that works only once.
       if (response.body.whole || !rangeIn(response)?.end || !isStrong || !isPublic(response)) return response;
+      if (mayBePersonal(request, response)) return response;
       return continuedResponse(response, {
         clock,
         headers,
@@ -41,6 +43,18 @@ export const resuming =
 function isPublic({ headers }: OriginResponse): boolean {
   const { directives } = cacheControlOf(headers);
   return !directives.has('no-store') && !directives.has('private');
+}
+
+/** Whether a passed request has a session, and the origin has not given its response to all. A repetition could renew it. */
+function mayBePersonal(request: Routed, { headers }: OriginResponse): boolean {
+  const { directives } = cacheControlOf(headers);
+  const varying = varyNames(headers);
+  const isForAll =
+    ['public', 'max-age', 's-maxage'].some((name) => directives.has(name)) &&
+    firstOf(headers, 'set-cookie') === undefined &&
+    varying !== '*' &&
+    !varying.some((name) => CREDENTIALS.has(name));
+  return request.isPassed === true && !isForAll && request.headers.some(([name]) => CREDENTIALS.has(name));
 }
 
 export interface Continuation extends Pick<Sources<Buffer>, 'mayContinue'> {

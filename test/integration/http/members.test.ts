@@ -364,9 +364,9 @@ it('gives a client with a session a file that keepRemoved keeps', async () => {
   expect((await get({ cookie: 'session=1' }, '/a.js')).text).toBe('code');
 });
 
-it("does not continue a person's own variant with the bytes for guests", async () => {
+it("cuts a person's own variant if the origin breaks it off, and sends no second request", async () => {
   let first: ServerResponse | undefined;
-  const { under } = await begin(({ headers }, response) => {
+  const { under, origin } = await begin(({ headers }, response) => {
     response.writeHead(200, { 'cache-control': 'max-age=60', etag: '"a"', 'content-length': 8 });
     if (first) return void response.end(headers['x-key'] ? 'MMMMMMMM' : 'gggggggg');
     first = response;
@@ -376,7 +376,7 @@ it("does not continue a person's own variant with the bytes for guests", async (
   const responses = await Promise.all([1, 2].map(() => fetch(under.url, { headers: { 'x-key': 'a' } })));
   first?.destroy();
   const texts = await Promise.all(responses.map((response) => response.text().catch(() => 'cut')));
-  expect(texts.sort()).toEqual(['MMMMMMMM', 'cut']);
+  expect([...texts, origin.seen.length]).toEqual(['cut', 'cut', 1]);
 });
 
 it('continues a shared download under authorize with a response that sets a cookie', async () => {

@@ -111,6 +111,26 @@ describe('A list of origins', () => {
   );
 
   it.each([
+    ['cuts', 'has no lifetime', {}, undefined],
+    ['cuts', 'renews the session', { ...FRESH, 'set-cookie': 'session=2' }, undefined],
+    ['completes', 'is for all', FRESH, 'abcdefgh'],
+  ])('%s the broken response to a member if it %s', async (_does, _has, fields, expected) => {
+    const all = { ...fields, etag: '"1"' };
+    const { a, b, edge } = await pair(
+      ({ headers }, response) => {
+        if (headers.range)
+          return void response.writeHead(206, { ...all, 'content-range': 'bytes 3-7/8' }).end('defgh');
+        response.writeHead(200, { ...all, 'content-length': 8 });
+        response.write('abc', () => void elapse(20, 'slowness').then(() => response.destroy()));
+      },
+      undefined,
+      'bypass = true',
+    );
+    expect((await edge.get('/', { cookie: 'session=1' }).catch(() => undefined))?.text).toBe(expected);
+    expect(a.seen.length + b.seen.length).toBe(expected ? 2 : 1);
+  });
+
+  it.each([
     ['takes the rest from another origin', '"1"'],
     ['keeps waiting if the other origin has another version', '"2"'],
   ])('after a pause within a body %s', async (_, etag) => {
