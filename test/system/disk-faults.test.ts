@@ -35,10 +35,11 @@ async function start(dataDir: string, { url }: TestOrigin, ...flags: string[]): 
   return daemon;
 }
 
-function smallDisk({ skip }: TestContext): string {
+function smallDisk({ skip }: TestContext, inodes = 1_000): string {
   const directory = scratch(onTestFinished);
   const isMounted =
-    spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=40m,nr_inodes=1000', 'tmpfs', directory]).status === 0;
+    spawnSync('mount', ['-t', 'tmpfs', '-o', `size=40m,nr_inodes=${inodes}`, 'tmpfs', directory]).status ===
+    0;
   skip(!available('the right to mount a file system, as root or with `unshare -rm`,', isMounted));
   onTestFinished(() => void execFileSync('umount', ['--lazy', directory]));
   return directory;
@@ -73,6 +74,16 @@ describe('Daemon on a disk without inodes', () => {
     for (let n = 0; n < 2_000_000 / size; n += 1)
       await until(`response ${n} is stored`, () => isHit(daemon, `/new/${n}`));
     await until('nothing is missing', async () => (await status(daemon)).lacks.length === 0);
+  });
+
+  it('stores new responses after evictions have left many empty folders', async (context) => {
+    const server = await origin();
+    server.sizeOf = () => 150_000;
+    const daemon = await start(smallDisk(context, 100), server, ...SMALL_STORE);
+    for (let n = 0; n < 200; n += 1) await get(daemon, `/old/${n}`);
+    for (let n = 0; n < 10; n += 1) await until(`response ${n} is stored`, () => isHit(daemon, `/new/${n}`));
+    await until('nothing is missing', async () => (await status(daemon)).lacks.length === 0);
+    expect((await status(daemon)).storage.replicas).toBeGreaterThan(20);
   });
 
   it('says so if it has nothing to evict, and recovers', async (context) => {

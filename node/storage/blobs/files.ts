@@ -1,7 +1,19 @@
-import { type FileHandle, mkdir, open, opendir, readdir, rename, rm, stat, unlink } from 'node:fs/promises';
+import {
+  type FileHandle,
+  mkdir,
+  open,
+  opendir,
+  readdir,
+  rename,
+  rm,
+  rmdir,
+  stat,
+  unlink,
+} from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { type BlobHash, isBlobHash } from '../../../protocol/core/ids.ts';
+import { addCount } from '../../../protocol/core/maps.ts';
 import { totalLength } from '../../../protocol/core/total-length.ts';
 import { callsTo, type DiskCalls, isHang } from '../disks/calls.ts';
 import { DISK_FOLDERS, hasVanished } from '../disks/label.ts';
@@ -59,12 +71,13 @@ async function restoreFolder(folder: string): Promise<void> {
   await mkdir(folder, { recursive: true, mode: 0o700 });
 }
 
+function noneIfMissing(error: unknown): never[] {
+  if (isMissing(error)) return [];
+  throw error;
+}
+
 /** Lists a folder. One that does not exist is empty. */
-const namesIn = (folder: string): Promise<string[]> =>
-  readdir(folder).catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return [];
-    throw error;
-  });
+const namesIn = (folder: string): Promise<string[]> => readdir(folder).catch(noneIfMissing);
 
 /**
  * The directory of the blobs on one disk.
@@ -76,6 +89,9 @@ const namesIn = (folder: string): Promise<string[]> =>
 export class BlobFiles {
   readonly calls: DiskCalls;
   readonly #root: string;
+  /** Number of commits in progress for each shard. It may be empty, and must stay. */
+  readonly #awaited = new Map<string, number>();
+  #pruning: Promise<boolean> | undefined;
 
   constructor(root: string) {
     this.#root = root;
@@ -101,8 +117,10 @@ export class BlobFiles {
   /** Lists the complete blobs in batches. Ignores files with other names. */
   async *list(): AsyncGenerator<readonly BlobName[]> {
     const batch: BlobName[] = [];
-    for (const shard of (await namesIn(this.#root)).filter((name) => SHARD.test(name)))
-      for await (const { name } of await opendir(join(this.#root, shard), { bufferSize: LISTED_AT_ONCE })) {
+    for (const shard of await this.#shards())
+      for await (const { name } of await opendir(join(this.#root, shard), {
+        bufferSize: LISTED_AT_ONCE,
+      }).catch(noneIfMissing)) {
         const blob = parseName(name);
         if (blob?.hash.startsWith(shard) && batch.push(blob) === LISTED_AT_ONCE) yield batch.splice(0);
       }
@@ -144,7 +162,32 @@ export class BlobFiles {
   /** Renames a complete file to its final path. A file that a power failure tears fails its hashes when it is read. */
   async commit(from: string, name: BlobName): Promise<void> {
     const path = this.path(name);
-    await this.calls.run(() => withFolder(path, () => rename(from, path)));
+    const shard = basename(dirname(path));
+    addCount(this.#awaited, shard, 1);
+    await this.calls
+      .run(() => withFolder(path, () => rename(from, path)))
+      .finally(() => addCount(this.#awaited, shard, -1));
+  }
+
+  /** Returns whether there were any. Evictions leave up to 256 behind, which may be the last inodes of the disk. */
+  removeEmptyShards(): Promise<boolean> {
+    const prune = async () => {
+      let isAny = false;
+      for (const shard of await this.#shards())
+        if (!this.#awaited.has(shard))
+          isAny = await rmdir(join(this.#root, shard)).then(
+            () => true,
+            () => isAny,
+          );
+      return isAny;
+    };
+    this.#pruning ??= this.calls
+      .run(prune)
+      .catch(() => false)
+      .finally(() => {
+        this.#pruning = undefined;
+      });
+    return this.#pruning;
   }
 
   /** Makes the name of a committed file durable. */
@@ -183,6 +226,10 @@ export class BlobFiles {
     const names = await readdir(area).catch(() => []);
     for (const name of names.slice(0, Math.max(0, names.length - QUARANTINE_MAX)))
       await rm(join(area, name), { force: true });
+  }
+
+  async #shards(): Promise<string[]> {
+    return (await namesIn(this.#root)).filter((name) => SHARD.test(name));
   }
 
   #entries(area: string): Promise<string[]> {

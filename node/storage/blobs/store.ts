@@ -114,7 +114,11 @@ class FileBlobs implements Blobs {
       const space = options.disks.spaces[disk]!;
       const partials = new BlobPartials(files, space, found);
       // Complete blobs are evicted through their entries, which join later.
-      space.join({ bytes: () => this.table.bytesOn(disk), free: (bytes) => partials.free(bytes) });
+      space.join({
+        bytes: () => this.table.bytesOn(disk),
+        free: (bytes) => partials.free(bytes),
+        freeInodes: () => files.removeEmptyShards(),
+      });
       return { files, space, partials };
     });
     this.#memory = new MemoryTier(options.memoryBytes, deps.random, deps.utilityOf);

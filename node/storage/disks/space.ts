@@ -8,7 +8,7 @@ const MARGIN_SHARE = 1 / 16;
 /** Bytes to free at least if the file system is full. Any amount deletes a file, which frees an inode too. */
 const FREED_BYTES_MIN = 1 << 20;
 /** Number of evictions for one call. Another writer may take what was freed, and a new folder needs an inode of its own. */
-const EVICTIONS_MAX = 3;
+const EVICTIONS_MAX = 4;
 
 /** Whether an error code of the system says that a disk or a quota has no blocks or no inodes left. */
 export const isOutOfSpace = (code: unknown): boolean => code === 'ENOSPC' || code === 'EDQUOT';
@@ -19,6 +19,8 @@ export interface SpaceUser {
   bytes(): number;
   /** Frees `bytes`, or as much as possible, and returns how much that was. */
   free(bytes: number): Promise<number>;
+  /** Frees inodes that hold no content, and returns whether there were any. Never throws. */
+  freeInodes?(): Promise<boolean>;
 }
 
 /** Counts the bytes of one body that is being written. */
@@ -165,6 +167,12 @@ export class DiskSpace {
     return freed;
   }
 
+  /** Makes room on a file system that has no blocks or no inodes left. Returns whether anything was deleted. */
+  async relieve(bytes: number): Promise<boolean> {
+    for (const user of this.#users) if (await user.freeInodes?.()) return true;
+    return (await this.free(bytes)) > 0;
+  }
+
   /**
    * Runs a call that creates, renames or writes a file. The file system can run out of blocks or inodes although the budget
    * has room. This then evicts, and repeats the call.
@@ -177,7 +185,7 @@ export class DiskSpace {
         return result;
       } catch (error) {
         if (!isOutOfSpace((error as NodeJS.ErrnoException).code)) throw error;
-        if (evictions < EVICTIONS_MAX && (await this.free(Math.max(bytes, FREED_BYTES_MIN))) > 0) continue;
+        if (evictions < EVICTIONS_MAX && (await this.relieve(Math.max(bytes, FREED_BYTES_MIN)))) continue;
         this.isExhausted = true;
         throw error;
       }

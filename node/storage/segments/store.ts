@@ -663,7 +663,7 @@ function openLog(options: SegmentStoreOptions, folder: Disk, number: number): Pr
   const failed = (error: PresageError, times: number): void => {
     disks.report(number, error);
     // The log repeats the write by itself. Evict ever more rarely, because another program may take all that is freed.
-    if (isOutOfSpace(error.data.code) && Number.isInteger(Math.log2(times))) void space.free(segmentBytes);
+    if (isOutOfSpace(error.data.code) && Number.isInteger(Math.log2(times))) void space.relieve(segmentBytes);
   };
   return SegmentLog.open({ ...options, disk, number, blobOf: policy.blobOf, failed }, segmentBytes);
 }
