@@ -1,6 +1,7 @@
 import { BriefMap } from '../../protocol/core/brief-map.ts';
 import { coded } from '../../protocol/core/errors.ts';
 import type { Key16 } from '../../protocol/core/ids.ts';
+import { sleep } from '../../protocol/core/ports/waiting.ts';
 import { totalLength } from '../../protocol/core/total-length.ts';
 import { mayAct } from '../../protocol/sites/actions.ts';
 import type { Refusal } from './admission/admission.ts';
@@ -16,6 +17,11 @@ import { type HttpRequest, hasBody } from './messages/messages.ts';
 import { demandTimeOf } from './messages/stopwatch.ts';
 import { isGrpcCall } from './proxy/grpc.ts';
 import { isEventStream } from './semantics/media-types.ts';
+
+/** Wait for the origin's head after which a request counts as a long poll, and the interval of that check, real ms. */
+const LONG_POLL = { afterMs: 500, everyMs: 250 };
+/** Share of a network's quota of requests that must be open before the check runs. The HTTP threads hold at most half. */
+const CHECKED_SHARE = 1 / 4;
 
 /** An exchange, with the properties that only delivery and reports may use. */
 export interface OpenExchange extends Exchange, ClientChannel {
@@ -58,6 +64,7 @@ export class Exchanges {
   readonly #clients: Clients;
   readonly #open = new BriefMap<number, OpenExchange>();
   #serial = 0;
+  #isChecking = false;
 
   constructor(context: ExchangeContext, clients: Clients) {
     const { options, deps } = context;
@@ -99,6 +106,7 @@ export class Exchanges {
     try {
       exchange = this.#begin(admitted, channel, pendingLease);
       this.#open.set(serial, exchange);
+      if (!this.#isChecking && this.#isCrowded) void this.#findLongPolls();
       const { turn, signal } = exchange.permit;
       if (turn) await turn;
       if (!signal.aborted) await serve(exchange);
@@ -117,6 +125,24 @@ export class Exchanges {
       request.limits?.end();
       pendingLease?.end();
     }
+  }
+
+  get #isCrowded(): boolean {
+    return this.#open.size > CHECKED_SHARE * this.#context.options.quotas.requests;
+  }
+
+  /** Nothing announces a long poll. It may hold its place for minutes, so it moves to those of the streams. */
+  async #findLongPolls(): Promise<void> {
+    this.#isChecking = true;
+    while (this.#isCrowded) {
+      await sleep(this.#context.deps.clock, LONG_POLL.everyMs);
+      for (const { permit, response, stopwatch } of this.inProgress) {
+        if (!permit.hasQuotas || response.headersSent) continue;
+        const { origin = 0, peer = 0, collapsed = 0 } = stopwatch.read() ?? {};
+        if (origin + peer + collapsed >= LONG_POLL.afterMs) permit.becomeStream();
+      }
+    }
+    this.#isChecking = false;
   }
 
   /** Throws `HTTP_LIMITED`. */

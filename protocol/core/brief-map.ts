@@ -5,6 +5,10 @@
 export class BriefMap<K, V> {
   readonly #boxes = new Map<K, { value: V | undefined }>();
 
+  get size(): number {
+    return this.#boxes.size;
+  }
+
   get(key: K): V | undefined {
     return this.#boxes.get(key)?.value;
   }

@@ -30,7 +30,8 @@ import { Turns } from './turns.ts';
 // - The bytes of a fill are free once another network waits for it, so a throttled leader does not slow that network.
 // - While memory is exhausted, each network has only a few requests in flight. That also applies to exempt ones.
 // - A stream may last for days, so waiting for its place is in vain. Streams have as many places again, and wait only for
-//   each other. One that its request has not announced keeps the place of that until it gets its own.
+//   each other. One that its request has not announced keeps the place of that until it gets its own. A long poll is
+//   such a stream.
 // - All HTTP threads count against the same quotas.
 
 /** Maximum number of networks whose rates are remembered. */
@@ -88,7 +89,7 @@ export interface Permit extends Required<Requester> {
   readonly turn: Promise<void> | undefined;
   /** Counts a fetch. Returns a promise if it must wait. Throws `HTTP_LIMITED` if that would take too long. */
   beforeFetch(): Promise<void> | undefined;
-  /** Reports that the response is a stream, which leaves its place to another request. */
+  /** Reports that the response is a stream or a long poll, which leaves its place to another request. */
   becomeStream(): void;
   /** Aborts `signal`. */
   abandon(): void;
@@ -188,10 +189,11 @@ export class Quotas {
   }
 
   /** Starts a request, or lets it wait. Throws `HTTP_LIMITED`. */
-  admit(client: Client, kind: Kind = 'read', isStream = false, stopwatch?: Stopwatch): Permit {
+  admit(client: Client, kind: Kind = 'read', announcesStream = false, stopwatch?: Stopwatch): Permit {
     const { prefixHash: network, isExempt } = client;
     const signal = new Cancellation();
     const waiter = { signal, stopwatch };
+    let isStream = announcesStream;
     let line = isStream ? streamsOf(network) : network;
     let isCounted = false;
     let receivedBytes = 0;
@@ -229,8 +231,8 @@ export class Quotas {
       },
       becomeStream: () => {
         const streams = streamsOf(network);
-        stopwatch?.stop();
-        if (line === streams || signal.aborted) return;
+        if (isStream || signal.aborted) return;
+        isStream = true;
         const enter = () => {
           this.#count(line, kind, -1);
           line = streams;

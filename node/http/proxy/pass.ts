@@ -96,11 +96,15 @@ export function passedReply(
   // Over HTTP/2, the client's connection outlasts the stream.
   const files = request.head.httpVersionMajor === 2 ? 1 : 2;
   const events = isEvents ? context.streams.open('events', permit, files) : undefined;
-  if (isEvents) permit.becomeStream();
+  const becomeStream = () => {
+    permit.stopwatch?.stop();
+    permit.becomeStream();
+  };
+  if (isEvents) becomeStream();
   const pieces =
     isEvents || length !== undefined
       ? body
-      : detectingEndless(body, context.deps.clock, async () => permit.becomeStream());
+      : detectingEndless(body, context.deps.clock, async () => becomeStream());
   async function* read(): AsyncGenerator<Uint8Array> {
     try {
       for await (const piece of pieces) {

@@ -317,6 +317,20 @@ describe.runIf(hasLoopbackNetwork()).each([0, 1])('Streams with %i threads', (th
     expect((await get('/a')).status).toBe(200);
     expect((await get('/events', OTHER, { accept: 'text/event-stream' })).status).toBe(429);
   });
+
+  it.each(['GET', 'POST'])('include long polls by %s, which are bounded all the same', async (method) => {
+    await begin({ threads, options: { quotas: { ...QUOTAS, requests: 4 } } });
+    let polls = 0;
+    const poll = () =>
+      request(`${under.url}/slow/${polls++}`, { method, localAddress: OTHER })
+        .on('error', () => undefined)
+        .end();
+    while (polls < 4) poll();
+    await eventually(() => open.size).toBe(4);
+    await eventually(async () => (await get('/a')).status).toBe(200);
+    await eventually(() => poll() && open.size).toBe(8);
+    expect((await get('/b')).status).toBe(429);
+  });
 });
 
 describe.runIf(hasLoopbackNetwork())('Memory', () => {
