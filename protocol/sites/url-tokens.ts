@@ -1,4 +1,4 @@
-import { extensionPattern } from './file-types.ts';
+import { extensionPattern, hasFileTrait } from './file-types.ts';
 
 // A link may grant access by a token in any place, and under any name. Only the origin knows, but a token must be hard to
 // guess, so it is long and looks random. Hashes and ids look the same. Use this only to show or to serve less.
@@ -31,8 +31,32 @@ const isPlain = (run: string): boolean =>
 export const replaceTokens = (url: string, replace: (token: string) => string): string =>
   url.replace(LONG_RUN, (run) => (isPlain(run) ? run : replace(run)));
 
+const hasTokenOrTime = (target: string): boolean =>
+  UNIX_TIME.test(target) || !(target.match(LONG_RUN) ?? []).every(isPlain);
+
 /** Whether `host/path?query` may be a link that expires. In doubt, it may. */
-export function mayExpire(url: string): boolean {
-  const target = url.slice(url.indexOf('/')).replace(BUILD_MARK, '');
-  return UNIX_TIME.test(target) || !(target.match(LONG_RUN) ?? []).every(isPlain);
+export const mayExpire = (url: string): boolean =>
+  hasTokenOrTime(url.slice(url.indexOf('/')).replace(BUILD_MARK, ''));
+
+/** The presets for web servers. The paths of packages and streams are full of hashes and times that grant nothing. */
+const FOR_WEBSITES = ['static', 'wordpress'];
+/** A query that only makes browsers fetch a file again. */
+const VERSION_QUERY = /^\?(?:(?:_|h|hash|id|m|rev|t|ts|v|ver|version)=)?[\w.-]*$/;
+/** The name of an article, such as `rtx-4090-24gb-gddr6x-oc`. Unlike hex, it has a later letter, and unlike base64, no capital. */
+const SLUG = /(?<=\/)(?=[^/]*[g-z])[a-z\d]{1,16}(?:-[a-z\d]{1,16}){2,}(?=[/.]|$)/g;
+
+/**
+ * Like `mayExpire`, for a URL to which a preset gives a lifetime. The fingerprint of a picture, script, style or font does not
+ * count. A folder that names a time after `now`, Unix ms, counts under any preset.
+ */
+export function mayBeLink(key: string, preset: string, now = Number.POSITIVE_INFINITY): boolean {
+  const [, folders = '', name = '', query = ''] = /^[^/]*([^?]*\/)([^?]*)(.*)$/.exec(key) ?? [];
+  const isCode = hasFileTrait(name, 'bundled') || hasFileTrait(name, 'critical');
+  const isPart = isCode || hasFileTrait(name, 'image');
+  if (!(isPart && VERSION_QUERY.test(query)) && hasTokenOrTime(query)) return true;
+  const [time = '0'] = UNIX_TIME.exec(folders) ?? [];
+  if (1000 * Number(time.slice(0, 10)) > now) return true;
+  if (isCode || !FOR_WEBSITES.includes(preset)) return false;
+  const path = isPart ? folders : folders + name;
+  return UNIX_TIME.test(path) || hasTokenOrTime(path.replace(SLUG, ''));
 }

@@ -193,15 +193,15 @@ class Run {
   /** Counts what becomes of a site's responses. Returns their requests, and those that would need the origin again. */
   async #weighStore({ old, next }: SiteChange, { bySite, weight }: StoreSample) {
     const { edge, entrances, store } = this.#deps;
-    const { heuristic } = edge.core.context.options;
+    const parsing = { heuristic: edge.core.context.options.heuristic, demand: edge.core.context.deps.demand };
     const counts = { stored: 0, setAside: 0, deleted: 0, restored: 0 };
     const [plays, lost]: [Play[], Play[]] = [[], []];
     for (const replica of bySite.get(old.id) ?? []) {
       await this.#step();
       if (store.replicas.catalogue.validity.isPurged(replica)) continue;
       const [was, is] = [
-        new StoredResponse(replica, heuristic, old),
-        new StoredResponse(replica, heuristic, next),
+        new StoredResponse(replica, old, parsing),
+        new StoredResponse(replica, next, parsing),
       ];
       const willBeUsed = isInUse(is, next, this.#trusts[1]);
       if (!isInUse(was, old, this.#trusts[0])) {

@@ -38,7 +38,11 @@ export class Cache {
     if (!selected) return { why, reply: this.partialReply(requested, { kind: 'hit' }) };
     const { stored } = selected;
     const reuse = reuseOf(selected, request, now);
-    if (reuse === 'revalidate') return { why: stored.fresh(now) ? 'request' : 'stale', stale: selected };
+    if (reuse === 'revalidate')
+      return {
+        why: stored.fresh(now) && selected.validity !== 'foreign' ? 'request' : 'stale',
+        stale: selected,
+      };
     if (reuse === 'fresh') return { why, reply: this.storedReply(stored, { kind: 'hit' }, now) };
     return { why, reply: this.storedReply(stored, { kind: 'stale', detail: 'stale' }, now), stale: selected };
   }

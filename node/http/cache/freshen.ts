@@ -3,6 +3,7 @@ import type { Replica } from '../../../protocol/core/replica.ts';
 import { areStorable } from '../../../protocol/core/wire/http-metadata.ts';
 import type { Resolved } from '../admission/request.ts';
 import { cacheControlOf } from '../semantics/cache-control.ts';
+import { CACHED_FOR_FIELD, withLag } from '../semantics/cached-for.ts';
 import { type Fields, linesOf } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { confirms, freshenedFields } from '../semantics/validators.ts';
@@ -34,7 +35,7 @@ export async function freshen(
   { ticket, response, requestedAt, receivedAt }: Fetched,
 ): Promise<Freshened | undefined> {
   const { index } = context.deps;
-  const update = storedFields(response, []);
+  const update = withLag(storedFields(response, []), stored.headers, receivedAt - stored.replica.receivedAt);
   if (stored.validity(index) === 'unconfirmed' || !confirms(update, stored.headers, response.receivedAt))
     return undefined;
   const kept = stored.headers.filter(([name]) => name !== 'set-cookie' || stored.setsCookie);
@@ -84,6 +85,7 @@ function differOnlyInTime(a: Fields, b: Fields): boolean {
   const isIn = (fields: Fields) => (field: Fields[number]) =>
     field[0] === 'date' ||
     field[0] === 'age' ||
+    field[0] === CACHED_FOR_FIELD ||
     fields.some((other) => other[0] === field[0] && other[1] === field[1]);
   return a.length <= COMPARED_MAX && b.length <= COMPARED_MAX && a.every(isIn(b)) && b.every(isIn(a));
 }

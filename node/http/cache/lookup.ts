@@ -27,7 +27,7 @@ export class Lookup {
     lines: RequestLines,
     replicas = this.#context.deps.index.get(resolved.key16),
   ): Selected | undefined {
-    const { index } = this.#context.deps;
+    const { index, demand } = this.#context.deps;
     let best: Selected | undefined;
     for (const replica of replicas) {
       const stored = this.#context.stored(replica, resolved.site);
@@ -36,7 +36,9 @@ export class Lookup {
       if (validity === 'gone') continue;
       best = { stored, validity };
     }
-    return best;
+    const isForeign =
+      best?.validity === 'valid' && best.stored.cachedFor && best.stored.isForeignTo(lines, demand.now());
+    return best && isForeign ? { ...best, validity: 'foreign' } : best;
   }
 }
 

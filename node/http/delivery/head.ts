@@ -6,6 +6,7 @@ import type { Reply } from '../cache/reply.ts';
 import { cacheStatusOf } from '../cache/source.ts';
 import { bodiless } from '../messages/messages.ts';
 import { markPrivate } from '../semantics/cache-control.ts';
+import { CACHED_FOR_FIELD } from '../semantics/cached-for.ts';
 import { withChanges } from '../semantics/fields.ts';
 import { changesFor, withCors } from './ruled-fields.ts';
 
@@ -45,7 +46,7 @@ export function headOf(
     if (name === 'via') via += `${value}, `;
     else if (name === 'cache-status') cacheStatus += `${value}, `;
     else if (name === UNKEYED_FIELD) unkeyed = `; unkeyed=${JSON.stringify(value)}`;
-    else if (name === CLEARED_FIELD) continue;
+    else if (name === CLEARED_FIELD || name === CACHED_FOR_FIELD) continue;
     else if (name === 'age' ? age === undefined : body.isPassed || !FRAMING.has(name)) head.push(name, value);
   }
   if (age !== undefined && !isChanged('age')) head.push('age', String(age));

@@ -1,7 +1,7 @@
 import type { ReplicationOptions } from '../../../actors/supervision/parts.ts';
 import type { BriefMap } from '../../../protocol/core/brief-map.ts';
 import { coded, type PresageError } from '../../../protocol/core/errors.ts';
-import type { Key16 } from '../../../protocol/core/ids.ts';
+import type { Key16, PopId } from '../../../protocol/core/ids.ts';
 import {
   type ArrivingReplica,
   CLEARED_FIELD,
@@ -22,6 +22,7 @@ import type { Aged, Fetched, StoredResponse } from '../cache/stored-response.ts'
 import type { OriginRequest } from '../origins/origin.ts';
 import type { End } from '../proxy/endless.ts';
 import type { NotStored, StoringRequest } from '../semantics/cache-policy.ts';
+import type { CachedFor } from '../semantics/cached-for.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { unkeyedList } from '../semantics/unkeyed.ts';
 import type { RequestLines } from '../semantics/vary.ts';
@@ -281,7 +282,11 @@ export interface FillDetails {
     'pace' | 'responded' | 'isLocal' | 'isPeersOnly' | 'isAnnounced' | 'clientHeaders' | 'fields'
   >;
   /** The response that a refresh needs from another PoP, and the time after which it asks the origin, real ms. */
-  readonly younger?: Younger & { readonly timeoutMs: number };
+  readonly younger?: Younger & {
+    readonly timeoutMs: number;
+    /** The PoP to ask in place of the parent. */
+    readonly source?: PopId;
+  };
   /** A response with the only body that may be stored, and the value of `CLEARED_FIELD` for it. */
   readonly model?: Pick<StoredResponse, 'status' | 'file' | 'bodyId'>;
   readonly clearance?: string | undefined;
@@ -326,8 +331,9 @@ export interface Streaming extends Aged {
   readonly originStatus: number;
   /** Headers as the origin sent them, for the leader. */
   readonly received: Fields;
-  /** Headers as they are stored, for collapsed requests. */
-  readonly headers: Fields;
+  /** Headers as they are stored, for collapsed requests. `Outsiders` may change them and `cachedFor`. */
+  headers: Fields;
+  cachedFor: CachedFor | undefined;
   readonly names: readonly string[];
   readonly variant: string;
   /** See `lifetimeRuleOf`. */

@@ -5,6 +5,7 @@ import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import type { Discarded } from '../../../protocol/replication/parent-messages.ts';
+import { namesStaticFile } from '../../../protocol/sites/file-types.ts';
 import { FairQueue, type SlotClaim } from '../../platform/fair-queue.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { ABANDONED, type Requester } from '../admission/quotas.ts';
@@ -23,11 +24,11 @@ import { isAhead, isOwnRequest } from './fill-request.ts';
 import { Lock } from './lock.ts';
 import { Manifests } from './manifests.ts';
 import { ticketFor } from './origin-fetch.ts';
+import { Outsiders } from './outsiders.ts';
 import { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
 import { mayReadAlong } from './reading-along.ts';
 import { RemovedFiles } from './removed-files.ts';
-import { Revalidations } from './revalidations.ts';
 import { carriesSession } from './sessions.ts';
 import { Slicer } from './slices/slicer.ts';
 import { Upstream } from './upstream.ts';
@@ -74,7 +75,7 @@ export class Fills {
   /** Shows HTTP threads which resources have a fill. */
   shared: SharedCounts = UNSHARED;
   readonly records = new UrlRecords();
-  readonly revalidations = new Revalidations(this.records);
+  readonly outsiders: Outsiders;
   readonly slicer: Slicer;
   readonly cacheability: Cacheability;
   readonly manifests: Manifests;
@@ -98,6 +99,7 @@ export class Fills {
     this.commonVariants = new CommonVariants(context, (request) => this.complete(request));
     this.removed = new RemovedFiles(context, (request) => this.complete(request));
     const auditor = new Auditor(context, (request) => this.complete(request));
+    this.outsiders = new Outsiders(context, this);
     this.manifests = new Manifests(context, this);
     this.pauses = new Pauses(context.deps.clock, this.records);
     this.#upstream = new Upstream(context, this, auditor);
@@ -318,9 +320,18 @@ export class Fills {
     const isOvertaken = lock.isReleased && !result;
     const isFutile =
       isOvertaken || isOutdated || request.uncollapsed || this.cacheability.wasNotReusable(key16);
+    if (!result && this.#mayBePoll(request)) return undefined;
     // Abandon a slice with its client: slices are cheap for the origin, and one download leaves several behind.
     if (isFutile || isOwnRequest(request) || sliceOf(request.resolved.key)) return undefined;
     return this.#unattended.take(request.requester.network);
+  }
+
+  /** Whether the origin may answer a request with the next message of a queue, which no client would then get. */
+  #mayBePoll(request: FillRequest): boolean {
+    const { resolved, lines } = request;
+    const isNavigation =
+      lines('sec-fetch-mode')[0] === 'navigate' || lines('upgrade-insecure-requests').length > 0;
+    return !isNavigation && !namesStaticFile(resolved.key) && !this.cacheability.isCacheable(request);
   }
 
   async #run(fill: Fill, request: FillRequest): Promise<FillOutcome> {

@@ -1,17 +1,23 @@
 import { codeOf } from '../../../protocol/core/errors.ts';
 import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import type { FetchTicket, ReplicaIndex } from '../../../protocol/core/replica.ts';
+import { sliceOf } from '../../../protocol/core/slices.ts';
+import { hostedFileAt } from '../../../protocol/sites/file-hosts.ts';
+import { presetOf } from '../../../protocol/sites/folders.ts';
 import { asksAlike } from '../../../protocol/sites/periods.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
+import { withCachedFor } from '../semantics/cached-for.ts';
 import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
 import { lacksOffer, offerOf } from '../semantics/offered-codings.ts';
+import { ADDRESS_FIELD } from '../semantics/request-fields.ts';
 import { withImpliedVary, withRuledVary } from '../semantics/variants.ts';
 import type { UpstreamRequest } from './fill.ts';
+import { ownAddressOf } from './requests.ts';
 
 /** No rules have this config hash, so a response with it is neither stored nor shared. */
 const FORMER_CONFIG = 'former';
@@ -100,7 +106,7 @@ async function fetchOnce(
     cluster?.parents?.measured(site.id, response.status, response.firstByteMs ?? ms);
     return {
       ticket: how.ticket,
-      response: keyed(deps.index, request, response, how.stored),
+      response: noted(request, ruled.path, keyed(deps.index, request, response, how.stored)),
       requestedAt,
       receivedAt: demand.now(),
     };
@@ -109,6 +115,22 @@ async function fetchOnce(
       cluster?.parents?.measured(site.id, 504, clock.monotonic() - startedAt);
     throw error;
   }
+}
+
+/** Notes for which address the origin has sent a response that a preset may share. A file host gets no address. */
+function noted(
+  { resolved, headers, lines }: UpstreamRequest,
+  target: string,
+  response: OriginResponse,
+): OriginResponse {
+  const { site, effectiveRules, key, key16 } = resolved;
+  if (presetOf(site, effectiveRules.settings) === undefined || sliceOf(key)) return response;
+  const address = firstOf(headers, ADDRESS_FIELD);
+  const isOutsider = address === ownAddressOf(site) || hostedFileAt(effectiveRules.settings, target);
+  return {
+    ...response,
+    headers: withCachedFor(response.headers, isOutsider ? undefined : address, lines, key16),
+  };
 }
 
 const isRegistryContent = ({ effectiveRules, key }: Resolved): boolean =>

@@ -61,6 +61,8 @@ export const PURPOSES = {
   refresh: row('younger', 'same', 'by-size', 'join'),
   /** The present response is needed: by the parent of a refresh, for a live playlist, or for the metadata of a package. */
   renewal: row('never', 'same', 'by-size', 'join'),
+  /** Another address wants a response that only a preset lets Presage share. */
+  outsider: row('younger', 'same', 'by-size', 'join'),
   /** A peer has found a file missing at the origin. A fill in progress may be waiting for that peer. */
   removal: row('never', 'same', 'same', 'off'),
   /** A watched index is checked for new files. */

@@ -9,10 +9,11 @@ import type { EdgeContext } from '../cache/context.ts';
 import { Lookup } from '../cache/lookup.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import { discard } from '../origins/bodies.ts';
+import { FOR_ALL } from '../semantics/cached-for.ts';
 import { formatDate, parseDate } from '../semantics/date.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { isRemoval, keepMsOf, REMOVED_FIELD } from '../semantics/removals.ts';
-import { variantOf } from '../semantics/vary.ts';
+import { type RequestLines, variantOf } from '../semantics/vary.ts';
 import type { Fill, FillRequest } from './fill.ts';
 import { fillFor } from './fill-request.ts';
 import { PURPOSES } from './purposes.ts';
@@ -86,7 +87,8 @@ export class RemovedFiles {
     const { deps, options } = this.#context;
     const stored = this.#context.stored(replica, site);
     const outgoing = repeatedRequest(this.#context, site, replica);
-    if (!outgoing || !stored.isReusable || !this.#mayKeep(outgoing.resolved, stored)) return false;
+    if (!outgoing || !stored.isReusable || !this.#mayKeep(outgoing.resolved, stored, outgoing.lines))
+      return false;
     if (deps.index.validity(replica) === 'valid' && stored.fresh(deps.demand.now())) return true;
     if (!options.makesBackgroundRequests) return false;
     return (await this.#complete(fillFor('removal', outgoing, { stored }))) !== undefined;
@@ -101,11 +103,13 @@ export class RemovedFiles {
     const held = this.#lookup.select(resolved, lines, files)?.stored;
     if (fill.isOutdated) return undefined;
     if (!held) return PURPOSES[purpose].collapsing === 'off' ? undefined : this.#fromPeers(fill, request);
-    if (!this.#mayKeep(resolved, held)) return undefined;
+    if (!this.#mayKeep(resolved, held, lines)) return undefined;
     const { ticket, requestedAt, receivedAt } = fetched;
     const update: Fields = [
       [REMOVED_FIELD, firstOf(held.headers, REMOVED_FIELD) ?? formatDate(receivedAt)],
       ['age', '0'],
+      // A file that was public stays so, although no outsider can get it from the origin any more.
+      ...(Number.isFinite(held.cachedFor?.lagMs) ? [FOR_ALL] : []),
     ];
     const replica = await index.refresh(ticket, held.replica, update, requestedAt, receivedAt);
     return replica && { ...arrived(replica), kind: 'stored', how: 'removed' };
@@ -124,17 +128,23 @@ export class RemovedFiles {
       // Pull again for the right variant, because only the first replica shows by which headers the file varies.
       if (found && !parse(found.replica).selectedBy(lines))
         found = await pull(variantOf(parse(found.replica).names, lines));
-      if (found && parse(found.replica).selectedBy(lines) && this.#mayKeep(resolved, parse(found.replica)))
+      if (
+        found &&
+        parse(found.replica).selectedBy(lines) &&
+        this.#mayKeep(resolved, parse(found.replica), lines)
+      )
         return { ...found, kind: 'stored', how: 'peer' };
     }
     return undefined;
   }
 
-  #mayKeep(resolved: Resolved, stored: StoredResponse): boolean {
+  #mayKeep(resolved: Resolved, stored: StoredResponse, lines: RequestLines): boolean {
     const { index, demand } = this.#context.deps;
     const { replica, headers } = stored;
     // Keep no file without a lifetime, because its origin wants to authorize each request.
     if (stored.lifetimeMs === 0 || !isFile(resolved, stored)) return false;
+    // Nor one that only another address has ever got. The origin may hide it from this one with a 404.
+    if (!Number.isFinite(stored.lagFor(lines))) return false;
     if (
       !index.isTrusted(replica) ||
       index.isSetAside(replica) ||

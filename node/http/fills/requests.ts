@@ -32,6 +32,7 @@ export const commonFields = (isHttps: boolean): Fields => [
  * see.
  */
 const OWN_ADDRESS = '198.51.100.1';
+export const ownAddressOf = (site: Site): string | false => site.ownAddress ?? OWN_ADDRESS;
 /** One field of a variant key that may be sent without a client, because it identifies none. */
 const NEGOTIATED = /(accept|accept-encoding|accept-language|origin|x-forwarded-proto)\n(?:-|=([ -~]*))\n/gy;
 
@@ -257,7 +258,7 @@ export function backgroundRequest(
   const resolved = resolvedKey(site, name);
   const { host, path, effectiveRules } = resolved;
   const { requestHeaders = {}, clientAddress = true, cors } = effectiveRules.settings;
-  const address = clientAddress === true && !isNamed && (site.ownAddress ?? OWN_ADDRESS);
+  const address = clientAddress === true && !isNamed && ownAddressOf(site);
   const own = new Map(selecting);
   own.set('user-agent', `${own.get('user-agent') ?? ''} ${PRODUCT}`.trimStart());
   if (!isAwaited) own.set('sec-purpose', 'prefetch');

@@ -1,42 +1,9 @@
-import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
-import type { Fields } from '../semantics/fields.ts';
+import { discard } from '../origins/bodies.ts';
+import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
 import { isRemoved } from '../semantics/removals.ts';
-import { hasValidator, revalidationFields } from '../semantics/validators.ts';
-import { type UrlRecords, VARIANTS_MAX } from './url-records.ts';
-
-/** Time for which 304 responses without a validator keep a stored response alive, demand ms. */
-const UNPROVEN_MS = 3_600_000;
-
-/**
- * Chooses the conditions of revalidations. A 304 without a validator may only mean that the file is not newer, which
- * is also true after a rollback. So a run of them is interrupted by a request without the date.
- */
-export class Revalidations {
-  readonly #records: UrlRecords;
-
-  constructor(records: UrlRecords) {
-    this.#records = records;
-  }
-
-  /** `now` is demand ms. */
-  conditionsFor(stored: StoredResponse, now: number): Fields {
-    const fields = revalidationFields(stored.headers);
-    const { key16, content } = stored.replica;
-    const isDue = now - (this.#records.get(key16).unprovenSince?.get(content) ?? now) >= UNPROVEN_MS;
-    return isDue ? fields.filter(([name]) => name !== 'if-modified-since') : fields;
-  }
-
-  observe(stored: StoredResponse, { response: { status, headers }, receivedAt }: Fetched): void {
-    if (status >= 400) return;
-    const { key16, content } = stored.replica;
-    const record = this.#records.edit(key16);
-    if (status !== 304 || hasValidator(headers)) return void record.unprovenSince?.delete(content);
-    record.unprovenSince ??= new BoundedMap(VARIANTS_MAX);
-    if (!record.unprovenSince.has(content)) record.unprovenSince.set(content, receivedAt);
-  }
-}
+import { hasValidator, mayMeanNotNewer } from '../semantics/validators.ts';
 
 /**
  * Whether a 304 could confirm a response. After a rollback, it would leave a file marked as removed. And another origin may
@@ -44,3 +11,24 @@ export class Revalidations {
  */
 export const isRevalidable = ({ deps: { index } }: EdgeContext, stored: StoredResponse): boolean =>
   stored.validity(index) !== 'unconfirmed' && !isRemoved(stored.headers) && !index.isSetAside(stored.replica);
+
+/**
+ * Returns a 304 that names its version. If the origin's own does not, the response to a HEAD stands in for it, which spares
+ * the body of an unchanged file. Returns `undefined` if that has another length or coding. Throws `ORIGIN_*`.
+ */
+export async function withProof(
+  notModified: Fetched,
+  known: { readonly headers: Fields; readonly size: number | undefined },
+  sendHead: () => Promise<Fetched>,
+): Promise<Fetched | undefined> {
+  if (!mayMeanNotNewer(notModified.response.headers, known.headers)) return notModified;
+  const head = await sendHead();
+  discard(head.response);
+  const { status, headers } = head.response;
+  const isAlike =
+    codingOf(headers) === codingOf(known.headers) &&
+    Number(firstOf(headers, 'content-length') ?? known.size) === known.size;
+  return status === 200 && hasValidator(headers) && isAlike
+    ? { ...head, response: { ...head.response, status: 304 } }
+    : undefined;
+}

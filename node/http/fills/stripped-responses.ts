@@ -2,9 +2,13 @@ import { hash } from 'node:crypto';
 import { coded } from '../../../protocol/core/errors.ts';
 import { matchesMarker } from '../../../protocol/core/fingerprint.ts';
 import { isDistress } from '../../../protocol/core/origin-statuses.ts';
+import { fileKeyOf } from '../../../protocol/core/slices.ts';
 import type { Discarded, Stripped } from '../../../protocol/replication/parent-messages.ts';
+import { presetOf } from '../../../protocol/sites/folders.ts';
+import { mayBeLink } from '../../../protocol/sites/url-tokens.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
+import { isFromPreset } from '../cache/stored-response.ts';
 import { WholeBody } from '../messages/origin-body.ts';
 import { discard } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
@@ -44,9 +48,13 @@ export async function validated(
   return NARROWED.has(status) || isDistress(status) ? 'inconclusive' : 'refused';
 }
 
-/** A signed link may work only once, so the setting leaves it out. */
-export const stripsCookies = ({ effectiveRules, signed }: Resolved): boolean =>
-  effectiveRules.settings.stripCookies === true && !signed;
+/** A link may work only once, so the setting leaves out a signed one. That of a preset leaves out any URL that may be one. */
+export function stripsCookies({ site, effectiveRules, signed, key }: Resolved): boolean {
+  if (effectiveRules.settings.stripCookies !== true || signed) return false;
+  const preset =
+    isFromPreset(site, effectiveRules, 'stripCookies') && presetOf(site, effectiveRules.settings);
+  return !preset || !mayBeLink(fileKeyOf(key), preset);
+}
 
 /** Whether each use of a response goes to the origin, which then expects to see who asks. Only the operator can waive that. */
 const needsCookies = (

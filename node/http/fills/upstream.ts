@@ -14,6 +14,7 @@ import type { Fields } from '../semantics/fields.ts';
 import { isRegistryManifest } from '../semantics/named-content.ts';
 import { parseRanges } from '../semantics/ranges.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
+import { revalidationFields } from '../semantics/validators.ts';
 import { unkeyedNames } from '../semantics/variants.ts';
 import type { Auditor } from './auditor.ts';
 import { turnOf } from './background-turn.ts';
@@ -33,7 +34,7 @@ import { fetchDirectly, isBeforeMove, keyed, ticketFor } from './origin-fetch.ts
 import type { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
 import { likeClientsOf } from './requests.ts';
-import { isRevalidable, type Revalidations } from './revalidations.ts';
+import { isRevalidable, withProof } from './revalidations.ts';
 import { carriesSession, renewsSession } from './sessions.ts';
 import type { Slicer } from './slices/slicer.ts';
 
@@ -65,7 +66,6 @@ interface UpstreamParts {
   readonly slicer: Slicer;
   readonly manifests: Manifests;
   readonly pauses: Pauses;
-  readonly revalidations: Revalidations;
 }
 
 /** Gets the response for a fill: from other PoPs if possible, otherwise from the origin. */
@@ -109,7 +109,11 @@ export class Upstream {
     const answer =
       use && cluster?.hasPeers() ? await this.#askPeers(cluster.peers, fill, request, use, hooks) : undefined;
     if (answer === 'uncacheable' && request.isBackground) throw new PresageError('CONTENT_UNCACHEABLE');
-    const found = answer === 'uncacheable' ? undefined : answer;
+    const offered = answer === 'uncacheable' ? undefined : answer;
+    // The peer may have had a younger response that it has revalidated for its own client.
+    const isBound =
+      request.purpose === 'outsider' && offered && this.#context.stored(offered.replica).cachedFor;
+    const found = isBound ? undefined : offered;
     let isAudit = request.purpose === 'audit';
     if (found && index.isTrusted(found.replica)) {
       const stored = this.#context.stored(found.replica, request.resolved.site);
@@ -218,10 +222,11 @@ export class Upstream {
         if (request.purpose === 'resolution') return { kind: 'replaced', fetched };
         throw new PresageError('CONTENT_UNCACHEABLE');
       }
-      if (stored) this.#parts.revalidations.observe(stored, fetched);
       if (response.status === 304 && stored) {
         response.body.destroy();
-        const confirmed = fill.isOutdated ? undefined : await this.#confirmed(request, stored, fetched);
+        const known = { headers: stored.headers, size: (stored.file ?? stored.replica).size };
+        const proof = await withProof(fetched, known, () => this.#send(request, [], fill, 'HEAD'));
+        const confirmed = proof && !fill.isOutdated && (await this.#confirmed(request, stored, proof));
         if (confirmed) return confirmed;
         // The resource was invalidated during revalidation, or the 304 cannot be used. Fetch it unconditionally.
       } else if (repeated < REPEATS_MAX && this.#isPurged(request, fetched)) {
@@ -273,8 +278,7 @@ export class Upstream {
   #fetch(request: FillRequest, stored: StoredResponse | undefined, fill: Fill): Promise<Fetched> {
     const slice = sliceOf(request.resolved.key);
     const { deps } = this.#context;
-    const conditions =
-      stored && !slice ? this.#parts.revalidations.conditionsFor(stored, deps.demand.now()) : [];
+    const conditions = stored && !slice ? revalidationFields(stored.headers) : [];
     // Revalidate directly: it costs the origin no body, and a parent's 304 would leave no trace in the provenance.
     // A PoP that cannot reach the origin asks its parent for the whole response instead.
     // A slice still streams from the parent after a failed pull, because the parent may only be busy.
@@ -406,6 +410,11 @@ export class Upstream {
     const { pace, awaited } = fill;
     const route = fill.route();
     const { purpose, resolved, source, younger, headers, lines } = request;
+    const parents = younger?.source
+      ? [younger.source]
+      : isPulledFromParent(request)
+        ? route?.pops
+        : undefined;
     const controller = new AbortController();
     const { signal } = fill.waiters;
     signal.addEventListener('abort', () => controller.abort(signal.reason));
@@ -427,7 +436,7 @@ export class Upstream {
         holdingParent: route?.isHeld ? route.pops[0] : undefined,
         // Copies that can wait come from the nearest holder, which spares the parent's uplink.
         endsAtParent: route?.isHeld && !PURPOSES[purpose].isBulk && !isPulledFromParent(request),
-        onBehalf: route && isPulledFromParent(request) ? { parents: route.pops, headers } : undefined,
+        onBehalf: parents && { parents, headers },
         firstByteOf: (size) => parseRanges(lines('range')[0] ?? '', size)?.[0]?.start,
         beforeStore: request.awaitRun,
         ...hooks,

@@ -1,5 +1,5 @@
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
-import type { BlobHash, Key16, SiteId } from '../../../protocol/core/ids.ts';
+import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
 import type { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import type { Uncacheable } from './fill.ts';
 
@@ -43,8 +43,8 @@ export interface UrlRecord {
   overdue?: number;
   /** See `Pauses`. */
   pausedUntil?: number;
-  /** The start of a run of 304 responses without a validator, demand ms; see `Revalidations`. */
-  unprovenSince?: BoundedMap<BlobHash, number>;
+  /** See `Outsiders`. */
+  refusedUntil?: number;
   /** For a slice: whether a client has got a part of it, without its being fetched. */
   wasRead?: boolean;
 }

@@ -4,6 +4,7 @@ import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/core/wi
 import type { EdgeContext } from '../cache/context.ts';
 import { heldAfterFailure } from '../cache/lookup.ts';
 import {
+  boundBy,
   type Fetched,
   isReusable,
   lifetimeRuleOf,
@@ -42,6 +43,7 @@ export interface Storable {
     | 'file'
     | 'originStatus'
     | 'headers'
+    | 'cachedFor'
     | 'names'
     | 'variant'
     | 'lifetimeMs'
@@ -136,6 +138,7 @@ function verdictOnHeaders(
       file,
       originStatus: response.status,
       headers,
+      cachedFor: boundBy(policy, resolved.effectiveRules, headers),
       names: policy.names,
       variant,
       lifetimeMs: policy.lifetimeMs,

@@ -143,7 +143,9 @@ export class Front implements LeaseIssuer {
   #longestLease(stored: StoredResponse, status: number): Lease | undefined {
     const { index, purges, demand } = this.#deps;
     const { replica } = stored;
-    const seconds = Math.floor(-stored.stalenessMs(demand.now()) / demand.speed / 1000);
+    // The front serves all addresses.
+    const stalenessMs = stored.stalenessMs(demand.now()) + (stored.cachedFor?.lagMs ?? 0);
+    const seconds = Math.floor(-stalenessMs / demand.speed / 1000);
     const isComplete = status < 400 && status !== 206 && replica.status !== 206;
     const fits = replica.size <= LEASED_BYTES_MAX && replica.tags.length <= TAGS_MAX;
     if (seconds < 1 || !isComplete || !fits || index.validity(replica) !== 'valid') return undefined;

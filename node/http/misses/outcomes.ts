@@ -2,11 +2,11 @@ import { coded, type ErrorCode, PresageError } from '../../../protocol/core/erro
 import { isDistress, isFailure } from '../../../protocol/core/origin-statuses.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
-import { commonVariant, isParticular } from '../../../protocol/core/replica.ts';
+import { arrived, commonVariant, isParticular } from '../../../protocol/core/replica.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { heldAfterFailure, reuseOf } from '../cache/lookup.ts';
+import { heldAfterFailure, reuseOf, type Selected } from '../cache/lookup.ts';
 import { NO_BODY, type Reply, type Sent, withEnded } from '../cache/reply.ts';
 import type { Source } from '../cache/source.ts';
 import { ageOf, type StoredResponse } from '../cache/stored-response.ts';
@@ -25,6 +25,7 @@ import type { OriginResponse } from '../origins/origin.ts';
 import { DOUBT_MS } from '../proxy/endless.ts';
 import { passedReply } from '../proxy/pass.ts';
 import { forwardRead, passRange, sendRead } from '../proxy/reads.ts';
+import { lagFor } from '../semantics/cached-for.ts';
 import { codingOf, firstOf } from '../semantics/fields.ts';
 import { offerOf, widenedFor } from '../semantics/offered-codings.ts';
 import { parseRanges, rangeIn } from '../semantics/ranges.ts';
@@ -180,16 +181,24 @@ export class Outcomes {
     const { replica } = stored;
     const validity = stored.validity(index);
     const isSelected = stored.selectedBy(request.lines);
-    const stale = isSelected && validity !== 'gone' ? { stored, validity } : undefined;
+    const isForeign = stored.isForeignTo(request.lines, now);
+    const stale: Selected | undefined =
+      isSelected && validity !== 'gone'
+        ? { stored, validity: isForeign && validity === 'valid' ? 'foreign' : validity }
+        : undefined;
     const retry = { reason: 'unusable-replica', stale } as const;
     if (!stale) {
       // Withdraw the fill, which lasts until the peer's replica is stored, or the next attempt would join it again.
       if (how === 'peer') fill.withdraw();
       // Still serve what the origin has just confirmed for this request, if another response has merely replaced it.
-      const isConfirmedForIt = isSelected && joined.leader && how !== 'peer';
+      const isConfirmedForIt = isSelected && joined.leader && how !== 'peer' && !isForeign;
       return isConfirmedForIt && !fill.isOutdated && !index.purgedSince(fill.ticket, replica.tags)
         ? undefined
         : retry;
+    }
+    if (isForeign) {
+      fill.withdraw();
+      return { ...retry, needsOwn: stored.lifetimeMs === 0 };
     }
     // Accept a replica that the origin has just confirmed, although all count as stale while purges may be missing.
     const isConfirmed = validity === 'valid' || (how !== 'peer' && index.isTrusted(replica));
@@ -208,6 +217,8 @@ export class Outcomes {
     const { request } = exchange;
     const reason = leader ? undefined : this.#whyNotShared(request, joined, streaming);
     if (reason) return { reason };
+    const foreign = !leader && streaming.cachedFor && (await this.#ofForeign(miss, joined, streaming));
+    if (foreign) return foreign;
     // Keep the fill running, because a HEAD client leaves before the body, for which the fill was started.
     if (request.method === 'HEAD') fill.waiters.retain();
     // Request a range that is far ahead separately, unless the origin has ignored one and would do so again.
@@ -274,6 +285,25 @@ export class Outcomes {
         return { headers, hash, read: () => bytesOf(body.read()) };
       },
     };
+  }
+
+  /** Returns `undefined` if a collapsed request may read a response that is bound to an address (`fills/outsiders.ts`). */
+  async #ofForeign(miss: Miss, part: Part, streaming: Streaming): Promise<Attempted | undefined> {
+    const { fill, wanted } = part;
+    const { request, resolved, permit } = miss.exchange;
+    const { outsiders } = this.#fills;
+    if (lagFor(streaming.cachedFor, request.lines, resolved.key16) === 0) return undefined;
+    const confirming = outsiders.confirmArriving(resolved, streaming, request.clientHeaders);
+    if (await during(permit.stopwatch, 'origin', confirming)) return undefined;
+    if (!outsiders.mayOpen(resolved, streaming.status)) return { reason: 'unshared' };
+    streaming.body.hurry();
+    const first = await this.#awaitBody(miss, fill, streaming);
+    if (isRetry(first)) return first;
+    if (first !== fill) return this.replyOf(miss, wanted, this.#fills.move(wanted.requester, fill, first));
+    const replica = await during(permit.stopwatch, 'disk', fill.done);
+    return replica
+      ? this.#ofStored(miss, part, { ...arrived(replica), kind: 'stored', how: 'revalidated' })
+      : { reason: 'unshared' };
   }
 
   /** Passes a range on. Returns `undefined` if the origin fails or ignores it, so that the client waits for the arriving body. */

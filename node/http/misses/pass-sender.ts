@@ -29,7 +29,7 @@ import { type CachePolicy, isWithheld, type NotStored, whyNotStored } from '../s
 import { endToEnd, type Fields, firstOf } from '../semantics/fields.ts';
 import { isRemoval } from '../semantics/removals.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
-import { confirms } from '../semantics/validators.ts';
+import { confirms, revalidationFields } from '../semantics/validators.ts';
 import { variantFor } from '../semantics/variants.ts';
 import { isOwnResponse, whyNotCrossing, withdraws } from './crossings.ts';
 import type { MarkerKeeper } from './markers.ts';
@@ -86,7 +86,7 @@ export class PassSender {
     const { miss, sent } = pass;
     const { fills, outcomes } = this.#parts;
     const { request, resolved, permit, interim } = miss.exchange;
-    const { stalePolicy, deps, pop, background } = this.#context;
+    const { stalePolicy, pop, background } = this.#context;
     const stored = miss.stale?.stored;
     const staleIfError = stalePolicy.allows(stored, request.lines);
     const paused = staleIfError && fills.pauses.has(resolved.key16) && outcomes.staleAfter(miss, 429);
@@ -95,7 +95,7 @@ export class PassSender {
       stored && !stored.file && isOwnResponse(sent, stored) && isRevalidable(this.#context, stored)
         ? stored
         : undefined;
-    const validators = own && !request.range ? fills.revalidations.conditionsFor(own, deps.demand.now()) : [];
+    const validators = own && !request.range ? revalidationFields(own.headers) : [];
     const isNarrowed =
       validators.length === 0 &&
       !miss.isBackground &&
@@ -159,7 +159,6 @@ export class PassSender {
       if (isRenewing) oweCookies(miss.exchange.request, response.headers);
       return other;
     }
-    if (own) fills.revalidations.observe(own, fetched);
     let isReplaced = false;
     if (own && response.status === 304) {
       response.body.destroy();

@@ -160,6 +160,9 @@ export class ReplicaFills {
     const stored = replica && this.#context.stored(replica, site);
     // Stop at a response without a lifetime, because clients would wait for the origin all the same.
     if (!stored || (stored.lifetimeMs === 0 && !isAnnounced)) return undefined;
+    // Spare other addresses the wait for the confirmation. The next file of one visit is for the same client.
+    if (stored.cachedFor && purpose !== 'part' && purpose !== 'sequence')
+      await fills.outsiders.confirm(outgoing.resolved, stored)?.done;
     const { file } = stored;
     // Compare classes, because a plan rounds the size of a head up.
     if (file && sizeClassOf(bytes) > sizeClassOf(stored.replica.size))

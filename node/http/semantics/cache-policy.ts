@@ -14,7 +14,7 @@ import {
   staleLimits,
 } from './freshness.ts';
 import { hasEvents, isFallback } from './media-types.ts';
-import { withinPresetLimits } from './preset-limits.ts';
+import { type FromPreset, withinPresetLimits } from './preset-limits.ts';
 import { isRemoved } from './removals.ts';
 import { hasValidator } from './validators.ts';
 import { FACTS, type ResponseHead } from './variants.ts';
@@ -65,8 +65,9 @@ export interface PolicySettings {
   readonly key?: string;
   readonly lifetime?: Settings['lifetime'];
   readonly ignore?: Settings['ignore'];
-  /** Whether `ignore` comes from a preset. */
-  readonly isPresetIgnoring?: boolean;
+  readonly preset?: FromPreset | undefined;
+  /** Set by `withinPresetLimits`. */
+  readonly isGuessed?: boolean;
   readonly staleIfError?: Settings['staleIfError'];
   readonly staleWhileRevalidate?: Settings['staleWhileRevalidate'];
   /** Set if the settings depend on the response. */
@@ -84,11 +85,10 @@ export interface CachePolicy {
   readonly isExplicit: boolean;
   /** Whether the lifetime comes from a rule. It then counts from the fetch, regardless of Age. */
   readonly isRuled: boolean;
+  /** Whether only a preset lets other clients have the response; see `cached-for.ts`. */
+  readonly isGuessed: boolean;
   readonly limits: StaleLimits;
-  /**
-   * Time after the expiry for which the URL is known to be no expired link, ms. It has no end if a rule has a `lifetime` for the
-   * path. Otherwise it is the part of the origin's lifetime that Presage has cut off, as under `maxLifetime`.
-   */
+  /** The part of the stated lifetime that Presage has cut off, as under `maxLifetime`, ms. Any URL may be a link that ends then. */
   readonly vouchedMs: number;
   /** Whether the site or a rule has `staleIfError`. */
   readonly hasRuledIfError: boolean;
@@ -115,10 +115,15 @@ export interface StoringRequest {
 
 /**
  * Returns the cache policy of a response from any source (RFC 9111 §3, §4.2). `now`, Unix ms, replaces a missing Date.
+ * `knownMs` is the time before its arrival at which the same bytes were first seen.
  */
-export function cachePolicyOf(response: ResponseHead, given: PolicySettings, now: number): CachePolicy {
-  const own = given.forResponse?.(response) ?? given;
-  const rule = own.isPresetIgnoring ? withinPresetLimits(own, response, now) : own;
+export function cachePolicyOf(
+  response: ResponseHead,
+  given: PolicySettings,
+  now: number,
+  knownMs = 0,
+): CachePolicy {
+  const rule = withinPresetLimits(given.forResponse?.(response) ?? given, response, now, knownMs);
   const { status, headers } = response;
   const control = cacheControlOf(headers);
   const { directives } = control;
@@ -162,8 +167,9 @@ export function cachePolicyOf(response: ResponseHead, given: PolicySettings, now
     lifetimeMs: isNoCache ? 0 : lifetimeMs,
     isExplicit: explicit !== undefined,
     isRuled: ruledMs !== undefined,
+    isGuessed: rule.isGuessed === true && !isUsableStale,
     limits: limits.whileRevalidate > spareSeconds ? { ...limits, whileRevalidate: spareSeconds } : limits,
-    vouchedMs: (ofRule ?? rule.lifetime?.[200]) === undefined ? cutMs : Number.POSITIVE_INFINITY,
+    vouchedMs: cutMs,
     hasRuledIfError: rule.staleIfError !== undefined,
     names: names === '*' ? [] : names,
     omit: rule.sharesCookies && !ignoresCookie ? named : [...named, 'set-cookie'],

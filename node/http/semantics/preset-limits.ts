@@ -1,37 +1,88 @@
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { fileKeyOf } from '../../../protocol/core/slices.ts';
+import { mayBeLink } from '../../../protocol/sites/url-tokens.ts';
 import { cacheControlOf } from './cache-control.ts';
+import { parseDate } from './date.ts';
+import { firstOf } from './fields.ts';
 import { ageValue, explicitLifetime } from './freshness.ts';
 import { namedHashOf } from './named-content.ts';
 import type { ResponseHead } from './variants.ts';
+
+// A preset knows only how URLs usually look, so it may guess no more than a response allows. The limits apply here, and not
+// in the files of the presets, so that they also hold for the presets embedded in signed charters.
+//
+// - To a preset, the Go branch `v1.2.3-lts.info` is a version that never changes, while the origin sends `max-age=60`. So it
+//   may supply or shorten a lifetime, but neither lengthen one nor overrule `no-store`.
+// - A URL with a token may be a link that expires, so the origin decides on each use.
+// - A file that has just changed may still be growing. It is taken to stay as it is only for as long as it already has.
+// - Content that is checked against the hash in its URL keeps its lifetime.
+
+/** Dates have whole seconds, and a crowd should still share one response, ms. */
+const SETTLED_MIN_MS = 1_000;
+
+/** The settings of a URL that come from its preset. */
+export interface FromPreset {
+  readonly name: string;
+  /** Whether it has given the `lifetime` for a status. */
+  lifetime(status: number): boolean;
+  readonly ignore: boolean;
+  readonly staleIfError: boolean;
+}
 
 interface Overruling {
   readonly key?: string;
   readonly lifetime?: Settings['lifetime'];
   readonly ignore?: Settings['ignore'];
+  readonly staleIfError?: Settings['staleIfError'];
+  readonly preset?: FromPreset | undefined;
+  /** Whether only the preset lets other clients have the response; see `cached-for.ts`. */
+  readonly isGuessed?: boolean;
 }
 
-/**
- * Limits the `ignore` of a preset to what a response allows. `now` is Unix ms.
- *
- * A preset knows only how URLs usually look. To it, the Go branch `v1.2.3-lts.info` is a version that never changes, while
- * the origin sends `max-age=60`. So a preset may supply or shorten a lifetime, but neither lengthen one nor overrule
- * `no-store`. The exception is content that is checked against the hash in its URL. The limit applies here, and not in the
- * files of the presets, so that it also holds for the presets embedded in signed charters.
- */
+/** Limits the settings of a preset for one response. `now` is Unix ms, and `knownMs` the time for which its bytes are known. */
 export function withinPresetLimits<Rule extends Overruling>(
+  given: Rule,
+  response: ResponseHead,
+  now: number,
+  knownMs: number,
+): Rule {
+  const { preset } = given;
+  if (!preset) return given;
+  const { status, headers } = response;
+  const key = fileKeyOf((given.key ?? '') as ResourceKey);
+  const isProven = status === 200 && namedHashOf(key) !== undefined;
+  const control = cacheControlOf(headers);
+  const stated = control.directives.unqualified('no-cache') ? 0 : explicitLifetime(control, headers, now);
+  const rule = preset.ignore && !isProven ? withoutOverruling(given, response, stated) : given;
+  const ruledMs = rule.lifetime?.[status];
+  if (ruledMs === undefined || stated || !preset.lifetime(status)) return rule;
+  if (mayBeLink(key, preset.name, now)) {
+    const staleIfError = preset.staleIfError ? undefined : rule.staleIfError;
+    return { ...rule, isGuessed: true, lifetime: { 200: 0 }, staleIfError };
+  }
+  const settledMs = isProven ? ruledMs : Math.max(SETTLED_MIN_MS, knownMs, unchangedMs(response, now));
+  return { ...rule, isGuessed: true, lifetime: { [status]: Math.min(ruledMs, settledMs) } };
+}
+
+/** Limits `ignore`. `stated` is the origin's lifetime, seconds. */
+function withoutOverruling<Rule extends Overruling>(
   rule: Rule,
   { status, headers }: ResponseHead,
-  now: number,
+  stated: number | undefined,
 ): Rule {
-  if (status === 200 && namedHashOf(fileKeyOf((rule.key ?? '') as ResourceKey))) return rule;
   const ignore = rule.ignore?.filter((what) => what !== 'no-store');
   const ruledMs = rule.lifetime?.[status];
   if (ruledMs === undefined || !ignore?.includes('lifetime')) return { ...rule, ignore };
-  const policy = cacheControlOf(headers);
-  const stated = policy.directives.unqualified('no-cache') ? 0 : explicitLifetime(policy, headers, now);
   if (stated === undefined || 1000 * (stated - ageValue(headers)) > ruledMs) return { ...rule, ignore };
   // The lifetime 0 still lets a `no-cache` response be stored and revalidated.
   return { ...rule, ignore: ignore.filter((what) => what !== 'lifetime'), lifetime: { [status]: 0 } };
+}
+
+/** Returns the time since the date of a file, ms; infinite for a response without one. */
+function unchangedMs({ headers }: ResponseHead, now: number): number {
+  const [date = now, modified = Number.NEGATIVE_INFINITY] = ['date', 'last-modified'].map((name) =>
+    parseDate(firstOf(headers, name) ?? '', now),
+  );
+  return date - modified;
 }

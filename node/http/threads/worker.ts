@@ -283,6 +283,7 @@ function hitContext(
   copies: ThreadCache,
   view: StoreView | undefined,
 ): HitContext {
+  const parsing = { heuristic: options.heuristic, demand: demandClock(clock, demand) };
   return {
     options,
     via,
@@ -290,13 +291,13 @@ function hitContext(
     uplink: new Uplink(uplink.memory, clockOffsetMs(clock.monotonic()) - uplink.offsetMs),
     stored(replica, site = {}) {
       const kept = replica as Kept;
-      if (kept.parsed?.site !== site) kept.parsed = new StoredResponse(replica, options.heuristic, site);
+      if (kept.parsed?.site !== site) kept.parsed = new StoredResponse(replica, site, parsing);
       return kept.parsed;
     },
     lost: async ({ key16 }) => copies.delete(key16),
     deps: {
       clock,
-      demand: demandClock(clock, demand),
+      demand: parsing.demand,
       leaseIssuer: hasLeaseIssuer,
       site: (hostName) => copies.siteOf(hostName),
       hostOf: (host) => copies.hostOf(host),

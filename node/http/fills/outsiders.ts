@@ -1,0 +1,135 @@
+import { getOrCreate } from '../../../protocol/core/maps.ts';
+import { isDistress, isRefusal } from '../../../protocol/core/origin-statuses.ts';
+import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import { freshen } from '../cache/freshen.ts';
+import type { StoredResponse } from '../cache/stored-response.ts';
+import { Cancellation } from '../messages/cancellation.ts';
+import { discard } from '../origins/bodies.ts';
+import { CACHED_FOR_FIELD, FOR_ALL } from '../semantics/cached-for.ts';
+import { type Fields, withoutFields } from '../semantics/fields.ts';
+import { isRegistryManifest } from '../semantics/named-content.ts';
+import { confirms, revalidationFields } from '../semantics/validators.ts';
+import type { Fill, FillOutcome, FillRequest, SharedRequest, Streaming } from './fill.ts';
+import { fillFor } from './fill-request.ts';
+import { fetchDirectly, ticketFor } from './origin-fetch.ts';
+import { detached, repeatedRequest } from './requests.ts';
+import { withProof } from './revalidations.ts';
+import { PASS_MS, type UrlRecords } from './url-records.ts';
+
+// Opens a response that only a preset lets Presage share to other addresses (`semantics/cached-for.ts`). A background
+// request states an address that is in no allow list. If the origin confirms the response to that *outsider*, all may get it.
+//
+// A client fetches /app.zip through PoP A, and a second one requests it at B. B copies it from A, and asks A for a younger
+// response. A revalidates it as an outsider, once for all PoPs, and the second client waits for that.
+//
+// - A response that only one address requests costs nothing. Replication confirms its copies before their first client.
+// - After a refusal, each address revalidates the response with its own request, and gets what the origin sends to that.
+// - An error or a redirect to a login is never opened. It may be the origin's refusal of that one address.
+
+/** Time that a client waits for the PoP that has fetched a response, real ms. */
+const SOURCE_MS = 2_000;
+
+type Head = Pick<StoredResponse, 'status'> & Pick<Replica, 'variant' | 'clientHeaders'>;
+
+/** The members of `Fills` that confirmations need. */
+interface Joining {
+  readonly records: UrlRecords;
+  join(request: FillRequest): { readonly fill: Fill; readonly leader: boolean };
+}
+
+/** Asks the origin whether responses are for all addresses. */
+export class Outsiders {
+  readonly #context: EdgeContext;
+  readonly #fills: Joining;
+  readonly #arriving = new WeakMap<Streaming, Promise<boolean>>();
+
+  constructor(context: EdgeContext, fills: Joining) {
+    this.#context = context;
+    this.#fills = fills;
+  }
+
+  /** Whether an outsider could get a response. */
+  mayOpen({ key16 }: Resolved, status: number): boolean {
+    const { refusedUntil = 0 } = this.#fills.records.get(key16);
+    return !isRefusal(status) && this.#context.deps.clock.monotonic() >= refusedUntil;
+  }
+
+  /** Starts or joins the fill that revalidates a response as an outsider. Returns `undefined` if that would be in vain. */
+  confirm(resolved: Resolved, stored: StoredResponse, network?: string): Fill | undefined {
+    const { variant, provenance, receivedAt } = stored.replica;
+    const { status, clientHeaders } = stored;
+    const outgoing = this.#requestFor(resolved, { status, variant, clientHeaders }, network);
+    if (!outgoing) return undefined;
+    const source = resolved.site.shield === 'off' ? undefined : provenance?.sources[0]?.pop;
+    const maxAgeMs = Math.max(0, Math.floor(this.#context.deps.demand.now() - receivedAt) - 1);
+    const younger = source && { variant, maxAgeMs, isUnread: false, timeoutMs: SOURCE_MS, source };
+    const { fill, leader } = this.#fills.join(
+      fillFor('outsider', outgoing, {
+        stored,
+        source: stored.usedAt > 0 ? 'client' : stored.replica.source,
+        ...(younger ? { younger } : { skipsPeers: true }),
+      }),
+    );
+    if (leader) void fill.outcome.then((outcome) => this.#ended(resolved, outcome));
+    return fill;
+  }
+
+  /** Whether the origin confirms a long body that is still arriving, so that other addresses can read along. Never rejects. */
+  confirmArriving(resolved: Resolved, streaming: Streaming, clientHeaders: string): Promise<boolean> {
+    return getOrCreate(this.#arriving, streaming, () =>
+      this.#askWhileArriving(resolved, streaming, clientHeaders).catch(() => false),
+    );
+  }
+
+  async #askWhileArriving(resolved: Resolved, streaming: Streaming, clientHeaders: string): Promise<boolean> {
+    const context = this.#context;
+    const { status, variant, headers, length, file } = streaming;
+    const isShort = file || isRegistryManifest(resolved) || (length !== undefined && length <= PIECE_BYTES);
+    const conditions = isShort ? [] : revalidationFields(headers);
+    const outgoing = conditions.length > 0 && this.#requestFor(resolved, { status, variant, clientHeaders });
+    if (!outgoing) return false;
+    const how = { ticket: ticketFor(context, resolved), stored: undefined, fills: 'resource' } as const;
+    const send = (fields: Fields, method: string) =>
+      fetchDirectly(context, outgoing, fields, { ...how, method, signal: new Cancellation() });
+    const answer = await send(conditions, 'GET');
+    discard(answer.response);
+    this.#answered(resolved, answer.response.status);
+    if (answer.response.status !== 304) return false;
+    const fetched = await withProof(answer, { headers, size: length }, () => send([], 'HEAD'));
+    if (!fetched || !confirms(fetched.response.headers, headers, fetched.response.receivedAt)) return false;
+    streaming.headers = [...withoutFields(headers, CACHED_FOR_FIELD), FOR_ALL];
+    streaming.cachedFor = undefined;
+    void streaming.stored.then(
+      (replica) => replica && freshen(context, resolved, context.stored(replica, resolved.site), fetched),
+    );
+    return true;
+  }
+
+  #requestFor(resolved: Resolved, { status, ...head }: Head, network?: string): SharedRequest | undefined {
+    if (!this.mayOpen(resolved, status)) return undefined;
+    const { site, key, key16 } = resolved;
+    const outgoing = repeatedRequest(this.#context, site, { key, key16, ...head }, { isAwaited: true });
+    return outgoing && detached(outgoing, network);
+  }
+
+  #ended(resolved: Resolved, outcome: FillOutcome): void {
+    if (outcome.kind === 'streaming') outcome.body.hurry();
+    else if (outcome.kind === 'uncacheable') {
+      discard(outcome.response);
+      if (!isDistress(outcome.response.status)) this.#refused(resolved);
+    } else if (outcome.kind === 'failed' && outcome.error.code === 'CONTENT_UNCACHEABLE')
+      this.#refused(resolved);
+  }
+
+  #answered(resolved: Resolved, status: number): void {
+    if (isRefusal(status) && !isDistress(status)) this.#refused(resolved);
+  }
+
+  /** A refusal is remembered only briefly, because a crowd may be waiting for the moment at which the file is released. */
+  #refused({ key16 }: Resolved): void {
+    this.#fills.records.edit(key16).refusedUntil = this.#context.deps.clock.monotonic() + PASS_MS;
+  }
+}
