@@ -12,6 +12,7 @@ import { sleep } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { decode, encode, type MessageSpec } from '../../protocol/core/wire/codec.ts';
 import { bytes, uint } from '../../protocol/core/wire/schemas.ts';
+import { Absence } from '../../protocol/purge/notices/absence.ts';
 import { Ledger, type LedgerOptions } from '../../protocol/purge/notices/ledger.ts';
 import {
   MAX_NOTICE_BYTES,
@@ -102,6 +103,7 @@ export interface NoticeStoreDeps extends Pick<World, 'clock' | 'log' | 'metrics'
  */
 export class NoticeStore {
   readonly ledger: Ledger;
+  readonly absence = new Absence(false);
   /** Whether notices were lost on disk. Stored content may then have been purged. */
   damaged = false;
   /** Whether the store was damaged when this PoP started. */
@@ -142,6 +144,7 @@ export class NoticeStore {
     await store.#load();
     store.reconciled = alone;
     store.caughtUp = alone;
+    store.absence.isMadeUp = alone;
     return store;
   }
 

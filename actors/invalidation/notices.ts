@@ -105,6 +105,7 @@ class NoticesActor implements Behavior<Message> {
       ledger: store.ledger,
       verify,
       standalone: alone,
+      absence: store.absence,
       unwritten: store.unwritten(),
       certified: (pop) => deps.certified(pop),
       roster: () => deps.roster(),

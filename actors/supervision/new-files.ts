@@ -39,6 +39,7 @@ function newFileOf(parts: PopParts, listing: Listing): NewFile | undefined {
     family: familyOf(index, site.secret),
     at: at / 1_000,
     size: Math.max(0, size) || 0,
+    hash: listing.hash,
     predecessor: predecessor && key16Of(predecessor, site.secret),
     fields,
   };

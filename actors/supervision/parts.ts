@@ -128,6 +128,8 @@ export interface ReplicationOptions {
   readonly pace: (bytes: number) => Promise<void>;
   /** Number of bytes to store from the start of a sliced file. By default, only its head is stored. */
   readonly bytes?: number;
+  /** See `PublishedFile.hash`. */
+  readonly hash?: string | undefined;
   /** See `Part.fields`. */
   readonly fields?: Replica['headers'] | undefined;
   /** Default: the scheme of the announcement, or else that of most clients. */

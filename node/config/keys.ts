@@ -125,7 +125,7 @@ export const KEYS = {
   'http.staleIfError': key(
     KINDS.duration,
     `${STALE_IF_ERROR_HOURS}h`,
-    'How long a stale response may be served while the origin fails, unless it or its site has a limit, or it forbids that. Unless you set it, it covers only paths for which a rule or preset has a lifetime, and no 429. It always excludes responses for one person, URLs that look like signed links, and most with a query. SIGHUP reloads it.',
+    'How long a stale response may be served while the origin fails, unless it or its site has a limit, or it forbids that. Unless you set it, it ends with the lifetime that the origin has stated, and covers no 429. It always excludes responses for one person, URLs that look like signed links, and most with a query. SIGHUP reloads it.',
   ),
   'http.clientAddress': key(
     KINDS.clientAddress,

@@ -119,8 +119,8 @@ export class Edge {
       () => options.trusted.length > 0 || this.listeners.plan.listeners.some(({ secure }) => secure),
     );
     this.#ahead = { prefetcher, refresher, scheme, pulls: fills.manifests.budget };
-    this.replication = new ReplicaFills(context, { ...this.#ahead, lookup, fills });
     this.listedFiles = new ListedFiles(context, { lookup, fills, scheme });
+    this.replication = new ReplicaFills(context, { ...this.#ahead, lookup, fills, files: this.listedFiles });
     this.premieres = new Premieres(context, {
       fills,
       lookup,

@@ -164,9 +164,14 @@ export interface FetchTicket {
  * - `valid`: while it is fresh.
  * - `stale`: only after revalidation, because of a soft purge, a newer version, the site's `cutOff` rule, or because
  *   the replica is not trusted.
+ * - `unsure`: like `stale`, because it may have been purged while this PoP was stopped; see `Absence`.
  * - `gone`: not at all, because of a hard purge, or because it was fetched under other rules.
  */
-export type Validity = 'valid' | 'stale' | 'gone';
+export type Validity = 'valid' | 'stale' | 'unsure' | 'gone';
+
+/** Returns a validity as operators see it. */
+export const standingOf = (validity: Validity): Exclude<Validity, 'unsure'> =>
+  validity === 'unsure' ? 'stale' : validity;
 
 /** The catalogue as the HTTP edge and the replicator use it. Synchronous methods never touch the disk. */
 export interface ReplicaIndex {
@@ -184,6 +189,10 @@ export interface ReplicaIndex {
   isTrusted(replica: Replica): boolean;
   /** Whether a replica or a request is from before a change of its site, for example to another origin. */
   isSetAside(replica: Replica | FetchTicket): boolean;
+  /** Whether the bytes of a head or a slice are from before an absence in which this PoP may have missed their purge. */
+  hasUnsureBytes(replica: Replica): boolean;
+  /** Whether a client with a session has recently written a URL, through any PoP. */
+  isWrittenBySession(key16: Key16): boolean;
   /**
    * Returns the ticket for an origin request. Call this before sending the request, with the config hash that shapes
    * it.

@@ -13,6 +13,8 @@ export interface PublishedFile {
   readonly key: ResourceKey;
   /** Bytes, if the index states them. */
   readonly size?: number | undefined;
+  /** Its hash in hex, if the index states one. The length tells the algorithm. */
+  readonly hash?: string | undefined;
   /** The previous version of the same package or tag. */
   readonly predecessor?: ResourceKey | undefined;
   /** The request headers by which clients will select a variant. */
@@ -72,11 +74,30 @@ export const LISTING = converted(
   }),
 );
 
-/** Passes new files to a PoP that their site allows. Gossip would show their names to all PoPs. */
-export const PUBLICATION_PROTOCOL = streamProtocol({
+const hash = v.pipe(
+  text(128),
+  v.regex(/^(?:[0-9a-f]{40}|[0-9a-f]{64}|[0-9a-f]{128})$/, 'SHA-1, SHA-256 or SHA-512'),
+);
+
+/** A listing with its hash. The table on disk has none, because a file is usually copied within seconds. */
+const hashedListing = converted(
+  record({ listing: LISTING, hash: orUndefined(hash) }),
+  ({ listing, hash }): Listing => ({ ...listing, hash }),
+  (listing) => ({ listing, hash: v.is(hash, listing.hash) ? listing.hash : undefined }),
+);
+
+const PUBLICATION_PROTOCOL_1 = streamProtocol({
   name: 'publication',
   id: '/presage/publication/1',
   concurrency: 2,
   request: messageCodec('publication', rows(LISTING, LISTINGS_MAX)),
   reply: messageCodec('accepted listings', uint(LISTINGS_MAX)),
+});
+
+/** Passes new files to a PoP that their site allows. Gossip would show their names to all PoPs. */
+export const PUBLICATION_PROTOCOL = streamProtocol({
+  ...PUBLICATION_PROTOCOL_1,
+  id: '/presage/publication/2',
+  request: messageCodec('publication', rows(hashedListing, LISTINGS_MAX)),
+  older: [PUBLICATION_PROTOCOL_1],
 });

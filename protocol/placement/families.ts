@@ -47,6 +47,8 @@ export interface NewFile {
   readonly at: number;
   /** 0 if unknown. */
   readonly size: number;
+  /** See `PublishedFile.hash`. */
+  readonly hash?: string | undefined;
   readonly predecessor: Key16 | undefined;
   readonly fields: Replica['headers'];
 }

@@ -40,7 +40,7 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
   shield:
     'Whether a miss goes through a [parent](origin-traffic.md#parents), which fetches the file for all PoPs: `"auto"` if that costs little time, `"home"` always, `"off"` never.',
   cutOff:
-    'What a PoP does while it may have missed purges, after a start or without peers: it serves stored content, or with `"revalidate"` asks the origin first',
+    'What a running PoP does while it has no peer, and so may miss purges: it serves stored content, or with `"revalidate"` asks the origin first',
   secret:
     "64 hex digits with which PoPs hash the site's URLs in their messages. After a change, they cannot find its stored responses. By default derived from `operator.key`.",
   normalise:

@@ -81,6 +81,14 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
     return false;
   }
 
+  hasUnsureBytes(): boolean {
+    return false;
+  }
+
+  isWrittenBySession(): boolean {
+    return false;
+  }
+
   isTrusted(): boolean {
     return true;
   }

@@ -46,7 +46,10 @@ const ROUTINE_MS = 60_000;
 type StoreWorld = Omit<World, 'events'>;
 
 export interface ReplicaStoreDeps
-  extends Pick<CatalogueOptions, 'self' | 'purges' | 'trust' | 'sitePolicy' | 'estimates' | 'reconciled'> {
+  extends Pick<
+    CatalogueOptions,
+    'self' | 'purges' | 'trust' | 'sitePolicy' | 'estimates' | 'reconciled' | 'unsureBefore'
+  > {
   readonly database: Database;
   /** Bodies that are too large for an entry. */
   readonly blobs: Blobs;
@@ -126,6 +129,7 @@ export class ReplicaStore implements ReplicaIndex {
       budgetBytes,
       memoryBytes,
       reconciled,
+      unsureBefore: deps.unsureBefore,
       cutOff,
       trust,
       sitePolicy: deps.sitePolicy,
@@ -335,6 +339,14 @@ export class ReplicaStore implements ReplicaIndex {
 
   isRetained(replica: Replica): boolean {
     return this.catalogue.retained.spares(replica);
+  }
+
+  hasUnsureBytes(replica: Replica): boolean {
+    return this.catalogue.validity.hasUnsureBytes(replica);
+  }
+
+  isWrittenBySession(key16: Key16): boolean {
+    return this.catalogue.validity.isWrittenBySession(key16, this.#world.demand.now());
   }
 
   isSetAside(replica: Replica | FetchTicket): boolean {

@@ -172,5 +172,9 @@ function nameOf({ key: plain, site }: Pick<Resolved, 'key' | 'site'>): Name {
 function parsed(selected: Selected | undefined): Shadow | undefined {
   if (!selected) return undefined;
   const { success, output } = v.safeParse(BODY, new TextDecoder().decode(selected.stored.replica.body));
-  return success ? { ...selected, ...output, isShareable: true, traits: new Map(output.traits) } : undefined;
+  // Compare as if an outsider had confirmed it. That can only show more differences than the live preset would cause.
+  const validity = selected.validity === 'foreign' ? 'valid' : selected.validity;
+  return success
+    ? { ...selected, ...output, validity, isShareable: true, traits: new Map(output.traits) }
+    : undefined;
 }

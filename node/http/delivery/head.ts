@@ -8,6 +8,7 @@ import { bodiless } from '../messages/messages.ts';
 import { markPrivate } from '../semantics/cache-control.ts';
 import { CACHED_FOR_FIELD } from '../semantics/cached-for.ts';
 import { withChanges } from '../semantics/fields.ts';
+import { PROVEN_FIELD } from '../semantics/preset-limits.ts';
 import { changesFor, withCors } from './ruled-fields.ts';
 
 /** The names under which this PoP appears in Via and Cache-Status. */
@@ -23,6 +24,9 @@ export interface Recipient {
 
 /** Fields that describe the origin's message, and hold only if that is passed on as it came. */
 const FRAMING = new Set(['content-length', 'connection', 'transfer-encoding']);
+
+/** Fields that Presage stores with a response for its own use. */
+const NOTES = new Set([CLEARED_FIELD, CACHED_FOR_FIELD, PROVEN_FIELD]);
 
 /** Returns the fields that a client gets, as `[name, value, …]`. Every head of the edge comes from here. */
 export function headOf(
@@ -46,7 +50,7 @@ export function headOf(
     if (name === 'via') via += `${value}, `;
     else if (name === 'cache-status') cacheStatus += `${value}, `;
     else if (name === UNKEYED_FIELD) unkeyed = `; unkeyed=${JSON.stringify(value)}`;
-    else if (name === CLEARED_FIELD || name === CACHED_FOR_FIELD) continue;
+    else if (NOTES.has(name)) continue;
     else if (name === 'age' ? age === undefined : body.isPassed || !FRAMING.has(name)) head.push(name, value);
   }
   if (age !== undefined && !isChanged('age')) head.push('age', String(age));

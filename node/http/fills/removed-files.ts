@@ -148,7 +148,7 @@ export class RemovedFiles {
     if (
       !index.isTrusted(replica) ||
       index.isSetAside(replica) ||
-      !['valid', 'stale'].includes(stored.validity(index))
+      !['valid', 'stale', 'unsure'].includes(stored.validity(index))
     )
       return false;
     const now = demand.now();

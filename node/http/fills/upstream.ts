@@ -136,6 +136,8 @@ export class Upstream {
       throw new PresageError('ORIGIN_UNREACHABLE', 'the origin has asked for a pause', { status: 429 });
     if (request.purpose === 'holders' || (request.replication?.isPeersOnly && fill.waiters.abandonIfAlone()))
       throw new PresageError('CONTENT_MISSING', 'no other PoP has sent the file');
+    if (this.#wouldHideWrite(request))
+      throw new PresageError('CONTENT_UNCACHEABLE', 'a client with a session has just written the URL');
     if (use) fill.askAgain(ticketFor(this.#context, request.resolved));
     const suspect = [request.stored, found].find((one) => one && (isAudit || !index.isTrusted(one.replica)));
     const sent = likeClientsOf(this.#context, request, model);
@@ -153,6 +155,15 @@ export class Upstream {
     return proven
       ? { ...arrived(proven), kind: 'stored', how: 'verified' }
       : { ...(await this.#askOrigin(fill, sent, undefined)), sent };
+  }
+
+  /** Whether a fill would bring the page for guests unasked, although a member has just written it and will read it next. */
+  #wouldHideWrite({ purpose, replication, resolved, stored }: FillRequest): boolean {
+    const { index } = this.#context.deps;
+    const isGuess = replication
+      ? purpose !== 'published' && !replication.isAnnounced
+      : purpose === 'refresh' || purpose === 'renewal';
+    return isGuess && stored?.validity(index) !== 'valid' && index.isWrittenBySession(resolved.key16);
   }
 
   /** Keeps the holders in reserve if the stored response is too old to be served when the origin fails. */

@@ -7,7 +7,7 @@ import { key16Of } from '../../../protocol/core/ids.ts';
 import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
-import { HEAD_BYTES, type Slice, sliceKey } from '../../../protocol/core/slices.ts';
+import { HEAD_BYTES, type Slice, sliceCount, sliceKey } from '../../../protocol/core/slices.ts';
 import { algorithmOf } from '../../../protocol/replication/preload/preload.ts';
 import { failure, type PreloadFailure } from '../../../protocol/replication/preload/progress.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
@@ -24,6 +24,7 @@ import { SliceReader } from '../fills/slices/slice-reader.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
+import { PROVEN_FIELD } from '../semantics/preset-limits.ts';
 import { hasUnkeyedCoding, varyNames } from '../semantics/vary.ts';
 import type { UsualScheme } from './usual-scheme.ts';
 import { OF_BROWSERS, OF_CLIENTS } from './viewers.ts';
@@ -57,6 +58,9 @@ export const downloader = (signal: AbortSignal): Requester => ({
   hasQuotas: false,
   signal,
 });
+
+export const slicesOf = ({ file }: StoredResponse): Slice[] =>
+  file ? Array.from({ length: sliceCount(file) }, (_, index) => ({ file, index })) : [];
 
 /** Finds, fetches and hashes the files that an operator has listed. */
 export class ListedFiles {
@@ -119,7 +123,7 @@ export class ListedFiles {
   }
 
   /** Returns a slice that is stored and trusted. */
-  async findSlice({ site }: FileOfSite, slice: Slice): Promise<Replica | undefined> {
+  async findSlice({ site }: Pick<FileOfSite, 'site'>, slice: Slice): Promise<Replica | undefined> {
     const { index } = this.#context.deps;
     const replicas = await index.load(key16Of(sliceKey(slice), site.secret));
     return replicas.find(
@@ -161,7 +165,11 @@ export class ListedFiles {
    * Hashes a stored file as a client would save it: without its content coding, unless the coded bytes have the hash in
    * the list. Many servers label a `.tar.gz` as a coded `.tar`. Throws if the store fails.
    */
-  async hash(file: FileOfSite, stored: StoredResponse, slices: readonly Replica[]): Promise<Hashes> {
+  async hash(
+    file: Pick<FileOfSite, 'hash'>,
+    stored: StoredResponse,
+    slices: readonly Replica[],
+  ): Promise<Hashes> {
     const { content, size } = stored.replica;
     const algorithm = file.hash === undefined ? 'sha256' : algorithmOf(file.hash);
     const read = () => this.#read(stored, slices);
@@ -175,6 +183,28 @@ export class ListedFiles {
       if (error instanceof PresageError) throw error;
       return coded;
     });
+  }
+
+  /** Gives a new file the whole lifetime of its preset, if it is stored completely and has the hash of its index. */
+  async prove(site: FileOfSite['site'], hash: string, stored: StoredResponse): Promise<void> {
+    if (!stored.isUnsettled) return;
+    const wanted = slicesOf(stored);
+    const found = await Promise.all(wanted.map((slice) => this.findSlice({ site }, slice)));
+    const slices = found.filter((slice) => slice !== undefined);
+    if (slices.length === wanted.length && (await this.hash({ hash }, stored, slices)).listed === hash)
+      await this.proven(site, stored);
+  }
+
+  /** Notes that a response has had the hash of its list, if its lifetime depends on that. Returns it as it is stored then. */
+  async proven(site: FileOfSite['site'], stored: StoredResponse): Promise<StoredResponse> {
+    const { index } = this.#context.deps;
+    const { replica } = stored;
+    const { key, key16, configHash, requestedAt, receivedAt } = replica;
+    // An update also advances the purge fence, so it needs a replica that no purge has touched.
+    if (!stored.isUnsettled || index.validity(replica) !== 'valid') return stored;
+    const ticket = index.begin(key, key16, site.id, configHash);
+    const noted = await index.refresh(ticket, replica, [[PROVEN_FIELD, '?1']], requestedAt, receivedAt);
+    return noted ? this.#context.stored(noted, site) : stored;
   }
 
   async *#read({ replica, file }: StoredResponse, slices: readonly Replica[]): AsyncGenerator<Uint8Array> {

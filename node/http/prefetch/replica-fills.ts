@@ -12,6 +12,7 @@ import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Lookup } from '../cache/lookup.ts';
+import type { StoredResponse } from '../cache/stored-response.ts';
 import type { SharedRequest } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
@@ -46,6 +47,7 @@ export interface ReplicaFillsDeps {
   readonly prefetcher: Prefetcher;
   readonly refresher: Refresher;
   readonly scheme: UsualScheme;
+  readonly files: { prove(site: Site, hash: string, stored: StoredResponse): Promise<void> };
 }
 
 /** Fetches into the store what no client of this PoP has requested. */
@@ -167,6 +169,7 @@ export class ReplicaFills {
     // Compare classes, because a plan rounds the size of a head up.
     if (file && sizeClassOf(bytes) > sizeClassOf(stored.replica.size))
       await (await readerOf(file))?.copy(Math.min(bytes, file.size));
+    if (options.hash) await this.#deps.files.prove(site, options.hash, stored);
     prefetcher.fetched(outgoing.resolved, stored.replica, options.withParts);
     refresher.watch(stored, deps.demand.now());
     return replica;

@@ -6,14 +6,14 @@ import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import { key16Of, type PopId } from '../../../protocol/core/ids.ts';
 import { forEachOf } from '../../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
-import { type Slice, sliceCount, sliceKey } from '../../../protocol/core/slices.ts';
+import { type Slice, sliceKey } from '../../../protocol/core/slices.ts';
 import { type VariantId, variantHash, variantId } from '../../../protocol/replication/catalogue/versions.ts';
 import { nameOf, PAGE_FILES, type Preload } from '../../../protocol/replication/preload/preload.ts';
 import { failure, type PreloadFailure } from '../../../protocol/replication/preload/progress.ts';
 import { type PreloadRenewal, renewalOf } from '../../../protocol/replication/preload/schedule.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import { isPlaylist } from '../prefetch/film.ts';
-import { downloader, type Fetching, failureOf, type Hashes } from '../prefetch/listed-files.ts';
+import { downloader, type Fetching, failureOf, type Hashes, slicesOf } from '../prefetch/listed-files.ts';
 import type { PreloadParts } from './parts.ts';
 
 /** Slices of one file that are fetched concurrently. */
@@ -242,10 +242,8 @@ export class VerifiedPreloads {
     const { sha256, listed } = hashes;
     if (listed !== (file.hash ?? listed)) return giveUp(failure('wrong-hash', listed));
     const held = { sha256, size: stored.file?.size ?? stored.replica.size, contents };
-    const renewal = this.#renewalOf(file, stored);
-    return { kept: [...kept].sort(), held, failure: undefined, stored, renewal };
+    const proven = file.hash === undefined ? stored : await files.proven(file.site, stored);
+    const renewal = this.#renewalOf(file, proven);
+    return { kept: [...kept].sort(), held, failure: undefined, stored: proven, renewal };
   }
 }
-
-const slicesOf = ({ file }: StoredResponse): Slice[] =>
-  file ? Array.from({ length: sliceCount(file) }, (_, index) => ({ file, index })) : [];

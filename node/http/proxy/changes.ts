@@ -1,5 +1,6 @@
 import type { Change } from '../../../protocol/purge/invalidation/writes.ts';
 import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
+import { namesStaticFile } from '../../../protocol/sites/file-types.ts';
 import { escapeBytes } from '../../../protocol/sites/key.ts';
 import { readingsOf } from '../../../protocol/sites/readings.ts';
 import { usualSpellings } from '../../../protocol/sites/spellings.ts';
@@ -41,6 +42,7 @@ export function changesOf(resolver: Resolver, requested: ResolvedRequest, respon
   if (SAFE_METHODS.has(method) || status >= 400) return [];
   const isSvelteKit =
     request.lines('x-sveltekit-action').length > 0 || firstOf(headers, 'x-sveltekit-page') !== undefined;
+  const hasSession = request.mayBeMember || firstOf(headers, 'set-cookie') !== undefined;
   const changes = new Map<string, Change>();
   const onHost = (path: string) => resourceAt(resolver, `http://${resolved.host}${path}`, resolved);
   const add = (resource: Resolved | undefined, effect: Effect) => {
@@ -53,7 +55,8 @@ export function changesOf(resolver: Resolver, requested: ResolvedRequest, respon
         isSvelteKit && effect.isPosted ? [`${withoutQuery(key).replace(/\/$/, '')}/__data.json?`] : [];
       const views = [queries, ...data];
       const namesHash = namedHashOf(key) !== undefined;
-      changes.set(key16, { site: site.id, key, key16, views, namesHash, ...effect });
+      const isOfSession = hasSession && !namesHash && !namesStaticFile(key);
+      changes.set(key16, { site: site.id, key, key16, views, namesHash, isOfSession, ...effect });
     }
   };
   const isDone = status < 300;

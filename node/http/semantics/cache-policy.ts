@@ -68,6 +68,7 @@ export interface PolicySettings {
   readonly preset?: FromPreset | undefined;
   /** Set by `withinPresetLimits`. */
   readonly isGuessed?: boolean;
+  readonly isUnsettled?: boolean;
   readonly staleIfError?: Settings['staleIfError'];
   readonly staleWhileRevalidate?: Settings['staleWhileRevalidate'];
   /** Set if the settings depend on the response. */
@@ -87,6 +88,8 @@ export interface CachePolicy {
   readonly isRuled: boolean;
   /** Whether only a preset lets other clients have the response; see `cached-for.ts`. */
   readonly isGuessed: boolean;
+  /** Whether the preset's lifetime is shortened, because the file has just changed and no hash has proven it. */
+  readonly isUnsettled: boolean;
   readonly limits: StaleLimits;
   /** The part of the stated lifetime that Presage has cut off, as under `maxLifetime`, ms. Any URL may be a link that ends then. */
   readonly vouchedMs: number;
@@ -168,6 +171,7 @@ export function cachePolicyOf(
     isExplicit: explicit !== undefined,
     isRuled: ruledMs !== undefined,
     isGuessed: rule.isGuessed === true && !isUsableStale,
+    isUnsettled: rule.isUnsettled === true,
     limits: limits.whileRevalidate > spareSeconds ? { ...limits, whileRevalidate: spareSeconds } : limits,
     vouchedMs: cutMs,
     hasRuledIfError: rule.staleIfError !== undefined,

@@ -16,10 +16,13 @@ import type { ResponseHead } from './variants.ts';
 //   may supply or shorten a lifetime, but neither lengthen one nor overrule `no-store`.
 // - A URL with a token may be a link that expires, so the origin decides on each use.
 // - A file that has just changed may still be growing. It is taken to stay as it is only for as long as it already has.
-// - Content that is checked against the hash in its URL keeps its lifetime.
+//   A hash proves that it is complete: that in its URL, in its index, or in the list of a preload.
 
 /** Dates have whole seconds, and a crowd should still share one response, ms. */
 const SETTLED_MIN_MS = 1_000;
+
+/** Marks a response that has had the hash of a list. Clients do not get it, and `fingerprint.ts` does not compare it. */
+export const PROVEN_FIELD = 'x-presage-cached-complete';
 
 /** The settings of a URL that come from its preset. */
 export interface FromPreset {
@@ -38,6 +41,8 @@ interface Overruling {
   readonly preset?: FromPreset | undefined;
   /** Whether only the preset lets other clients have the response; see `cached-for.ts`. */
   readonly isGuessed?: boolean;
+  /** Whether its lifetime is shortened because it has just changed. */
+  readonly isUnsettled?: boolean;
 }
 
 /** Limits the settings of a preset for one response. `now` is Unix ms, and `knownMs` the time for which its bytes are known. */
@@ -51,18 +56,24 @@ export function withinPresetLimits<Rule extends Overruling>(
   if (!preset) return given;
   const { status, headers } = response;
   const key = fileKeyOf((given.key ?? '') as ResourceKey);
-  const isProven = status === 200 && namedHashOf(key) !== undefined;
+  const isNamed = status === 200 && namedHashOf(key) !== undefined;
   const control = cacheControlOf(headers);
   const stated = control.directives.unqualified('no-cache') ? 0 : explicitLifetime(control, headers, now);
-  const rule = preset.ignore && !isProven ? withoutOverruling(given, response, stated) : given;
+  const rule = preset.ignore && !isNamed ? withoutOverruling(given, response, stated) : given;
   const ruledMs = rule.lifetime?.[status];
   if (ruledMs === undefined || stated || !preset.lifetime(status)) return rule;
   if (mayBeLink(key, preset.name, now)) {
     const staleIfError = preset.staleIfError ? undefined : rule.staleIfError;
     return { ...rule, isGuessed: true, lifetime: { 200: 0 }, staleIfError };
   }
+  const isProven = isNamed || firstOf(headers, PROVEN_FIELD) !== undefined;
   const settledMs = isProven ? ruledMs : Math.max(SETTLED_MIN_MS, knownMs, unchangedMs(response, now));
-  return { ...rule, isGuessed: true, lifetime: { [status]: Math.min(ruledMs, settledMs) } };
+  return {
+    ...rule,
+    isGuessed: true,
+    isUnsettled: settledMs < ruledMs,
+    lifetime: { [status]: Math.min(ruledMs, settledMs) },
+  };
 }
 
 /** Limits `ignore`. `stated` is the origin's lifetime, seconds. */

@@ -38,7 +38,7 @@ export class Publisher {
 
   /** Returns the state that a copy of a response is valid for, or `undefined` if threads must not have one. */
   snapshotOf(
-    { replica, names, followsSidecar }: StoredResponse,
+    { replica, names, followsSidecar, file }: StoredResponse,
     variants?: readonly Replica[],
   ): Snapshot | undefined {
     const { context, changes, invalidations } = this.#deps;
@@ -51,6 +51,8 @@ export class Publisher {
         other.receivedAt > replica.receivedAt && String(context.stored(other).names) !== String(names),
     );
     if (isShadowed || followsSidecar || index.validity(replica) !== 'valid') return undefined;
+    // Only the main thread keeps such a head apart from newer slices.
+    if (file && index.hasUnsureBytes(replica)) return undefined;
     // No `await` since the check of the validity, or the snapshot could include a purge of this replica.
     return changes.snapshotOf(invalidations.handleOf(replica), replica.key16);
   }

@@ -27,6 +27,7 @@ import { CHECKED_BYTES, checkedRanges } from '../fills/slices/checked-ranges.ts'
 import { during } from '../messages/stopwatch.ts';
 import { type ByteRange, RANGES_MAX, reachesPast } from '../semantics/ranges.ts';
 import { rangesToSend } from '../semantics/requested-ranges.ts';
+import { isOvertakenBy } from '../semantics/validators.ts';
 import type { ChangeCounters } from './change-counters.ts';
 import type { Relay } from './relay.ts';
 import type { RequestLog } from './request-log.ts';
@@ -156,16 +157,17 @@ export class StoredHits {
       ...slicesOf(site, file, part),
     ]);
     if (!checked.every(({ key16 }) => this.mayHave(key16))) return undefined;
-    const slices = await Promise.all(checked.map(({ key16 }) => this.#slice(admitted, key16)));
+    const slices = await Promise.all(checked.map(({ key16 }) => this.#slice(admitted, head, key16)));
     if (slices.includes(undefined)) return undefined;
     return { size: file.size, read: () => this.#readFile(admitted, head, file, { start, end }) };
   }
 
-  async #slice(admitted: Exchange, key16: Key16): Promise<Replica | undefined> {
+  async #slice(admitted: Exchange, head: StoredResponse, key16: Key16): Promise<Replica | undefined> {
     const { copies } = this.#deps;
     const copy = copies.get(key16).find((one) => copies.validity(one) === 'valid');
     const [read] = copy ? [] : await this.#read(admitted.resolved.site, key16);
-    return read && (await this.#keep(read, admitted)) ? read : copy;
+    const slice = read && (await this.#keep(read, admitted)) ? read : copy;
+    return slice && isOvertakenBy(slice.headers, head.headers) ? undefined : slice;
   }
 
   async *#readFile(
@@ -196,7 +198,7 @@ export class StoredHits {
     }
     try {
       for (const { key16, index } of slicesOf(site, file, range)) {
-        const slice = await this.#slice(admitted, key16);
+        const slice = await this.#slice(admitted, head, key16);
         // Refuse a newer slice: the site may have moved to an origin with the same validator for another file.
         if (slice && slice.requestedAt > begunAt) throw new PresageError('CONTENT_FENCED');
         if (slice) this.#deps.log.addSlice(admitted, slice, head.isReusable);

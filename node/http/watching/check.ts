@@ -416,6 +416,7 @@ export class Check {
     return {
       key,
       size,
+      hash: file.hash?.hex,
       predecessor: comparison.predecessorOf(file),
       fields: [[SCHEME_FIELD, this.#scheme], ...fields],
     };

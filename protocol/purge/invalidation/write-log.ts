@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import * as v from 'valibot';
 import type { Key16, PopId } from '../../core/ids.ts';
 import { streamProtocol } from '../../core/ports/streams.ts';
@@ -30,6 +31,13 @@ export type ReportedWrite = Value<typeof reportedWrite>;
 
 /** Returns the key16 by which a whole site is reported. No URL has it, so older releases ignore that report. */
 export const key16OfSite = ({ all }: SiteScopes): Key16 => all.scope as Key16;
+
+/** Time for which no PoP fetches a URL by itself after a session has written it, demand ms. */
+export const SESSION_WRITE_MS = 3_600_000;
+
+/** Returns the key16 by which it is reported that a session has written a URL. No URL has it either. */
+export const key16OfSession = (key16: Key16): Key16 =>
+  hash('sha256', `session ${key16}`).slice(0, 32) as Key16;
 
 /** Reports the writes of clients for which the caller has issued no purge. */
 export const WRITES_PROTOCOL = streamProtocol({

@@ -27,6 +27,8 @@ export interface Change {
   readonly namesHash: boolean;
   /** Whether it is the target of a POST, as a page is for its own forms. */
   readonly isPosted: boolean;
+  /** Whether it may be a page that its writer, who has a session, gets in another form than guests. */
+  readonly isOfSession?: boolean;
   /** Whether all URLs below it have changed too; `unknown` if that would hold in case it is a folder. */
   readonly isFolder: boolean | 'unknown';
 }

@@ -2,6 +2,7 @@ import { ElapsedTime } from '../../core/clock-steps.ts';
 import { coded, PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
 import type { GossipVerdict } from '../../core/ports/gossip.ts';
+import type { Absence } from './absence.ts';
 import { Acknowledgments } from './acknowledgments.ts';
 import { EarlyPurges } from './early-purges.ts';
 import { Fanout, UnconfirmedNotices } from './fanout.ts';
@@ -38,6 +39,8 @@ const NO_CALLER = -1;
 /** Sends notices to all PoPs, as a pure state machine. */
 export class Notices {
   readonly #ledger: Ledger;
+  readonly #absence: Absence;
+  readonly #roster: NoticesOptions['roster'];
   readonly #peers = new NoticePeers();
   readonly #calls = new Map<number, PendingNoticeCall>();
   readonly #validator: NoticeValidator;
@@ -60,6 +63,8 @@ export class Notices {
   constructor(options: NoticesOptions) {
     const { ledger, roster, standalone, unwritten } = options;
     this.#ledger = ledger;
+    this.#absence = options.absence;
+    this.#roster = roster;
     this.#validator = new NoticeValidator(options);
     this.#writes = new PendingWrites(unwritten);
     this.#acknowledgments = new Acknowledgments(roster);
@@ -119,6 +124,7 @@ export class Notices {
         break;
       case 'alone':
         this.#standalone = this.#peers.size === 0;
+        this.#absence.isMadeUp ||= this.#standalone;
         if (this.#standalone) this.#setReconciled(true);
         break;
       case 'tick':
@@ -273,7 +279,7 @@ export class Notices {
     }
     const reply =
       call.type === 'compare'
-        ? answerCompare(this.#ledger, call, (id) => this.#writes.isVolatile(id))
+        ? answerCompare(this.#ledger, call, (id) => this.#writes.isVolatile(id), this.#absence.isMadeUp)
         : answerFetch(this.#ledger, call);
     this.#effects.push({ type: 'reply', token, reply });
   }
@@ -332,6 +338,8 @@ export class Notices {
     this.#writes.whenDurable(
       () => {
         this.#renumber();
+        const others = this.#roster().filter((pop) => pop !== this.#ledger.self);
+        this.#absence.reconciled(peer, reconciliation.isPeerSure, others);
         if (this.#peers.has(peer)) this.#setReconciled(true);
       },
       () => this.#peers.markOutOfSyncLater(peer, this.#timers.now),

@@ -22,6 +22,8 @@ const MAX_ROUNDS = 32;
 export class Reconciliation {
   /** As of the last reply. Purges in batches are in no ledger, so equal ledgers alone prove nothing. */
   batches: BatchDifference = 'none';
+  /** Whether the peer had missed no purge when it listed its notices. */
+  isPeerSure = false;
   readonly #ledger: Ledger;
   #queue: NoticesCall[] = [];
   #pending: NoticesCall | undefined;
@@ -70,6 +72,7 @@ export class Reconciliation {
       case 'compare': {
         const reply = expectReply(received, 'compare');
         this.#compareAgain = reply.more;
+        if (this.#rounds === 1) this.isPeerSure = reply.isSure;
         return { fetched: [], acknowledged: this.#plan(reply.ids) };
       }
       case 'fetch':
@@ -124,17 +127,18 @@ export function answerCompare(
   ledger: Ledger,
   call: Extract<NoticesCall, { type: 'compare' }>,
   isVolatile: (id: string) => boolean,
+  isSure: boolean,
 ): NoticesReply {
   const ids = new Map<PopId, string[]>();
   let count = 0;
   for (const issuer of ledger.differing(call.digest)) {
     const known = [...ledger.ids(issuer)].filter((id) => !isVolatile(id));
     const isFull = count + known.length > MAX_IDS_PER_FRAME || ids.size >= MAX_DIGEST_ROWS;
-    if (ids.size > 0 && isFull) return { type: 'compare', ids, more: true };
+    if (ids.size > 0 && isFull) return { type: 'compare', ids, more: true, isSure };
     count += known.length;
     ids.set(issuer, known);
   }
-  return { type: 'compare', ids, more: false };
+  return { type: 'compare', ids, more: false, isSure };
 }
 
 /** Answers a request for notices. Those that this PoP no longer has are left out. */

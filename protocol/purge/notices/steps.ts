@@ -1,5 +1,6 @@
 import type { ErrorCode, PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
+import type { Absence } from './absence.ts';
 import type { Acknowledged } from './acknowledgments.ts';
 import type { Ledger } from './ledger.ts';
 import type { NoticesCall, NoticesReply } from './messages.ts';
@@ -69,6 +70,8 @@ export interface NoticesOptions {
   readonly certified: (pop: PopId) => boolean;
   /** Whether no peer is configured, so that there is none to reconcile with. */
   readonly standalone: boolean;
+  /** Outlives the machine, whose actor may restart. */
+  readonly absence: Absence;
   /** PoPs that the cluster knows, connected or not. Those that do not acknowledge are reported as missing. */
   readonly roster: () => readonly PopId[];
   /** Notices that are in effect but not on disk. The first `tick` writes them. */

@@ -321,7 +321,8 @@ export class Catalogue {
         ...plainReplica(existing),
         headers: renewed,
         fence,
-        requestedAt,
+        requestedAt:
+          fileOfHead(existing) && this.validity.hasUnsureBytes(existing) ? existing.requestedAt : requestedAt,
         receivedAt,
         version,
         provenance,

@@ -1,6 +1,7 @@
-import type { SiteId } from '../../core/ids.ts';
+import type { Key16, SiteId } from '../../core/ids.ts';
 import type { FetchTicket, Replica, Validity } from '../../core/replica.ts';
 import type { PurgeSet } from '../../purge/invalidation/purge-set.ts';
+import { key16OfSession, SESSION_WRITE_MS } from '../../purge/invalidation/write-log.ts';
 import type { Stamped } from '../../sites/periods.ts';
 import type { Trust } from '../provenance/trust.ts';
 import { isOutdated } from './change.ts';
@@ -12,6 +13,8 @@ export interface ValidityOptions {
   readonly trust: Trust;
   /** Whether purges are reconciled: this PoP has all those of at least one peer. */
   readonly reconciled: () => boolean;
+  /** Returns the start of this process while it may have missed purges before that, demand ms; see `Absence`. */
+  readonly unsureBefore: () => number | undefined;
   /** Returns a site's `cutOff` rule, which applies while purges are not reconciled. */
   readonly cutOff: (site: SiteId) => 'serve-stale' | 'revalidate';
 }
@@ -41,7 +44,17 @@ export class ReplicaValidity {
     if (purged === 'stale' || (held ? held.outdated : this.#outdated(replica))) return 'stale';
     if (held ? held.isSetAside : this.isSetAside(replica)) return 'stale';
     if (!this.#options.reconciled() && this.#options.cutOff(replica.site) === 'revalidate') return 'stale';
-    return 'valid';
+    return this.#isUnsure(replica.receivedAt) ? 'unsure' : 'valid';
+  }
+
+  /** See `ReplicaIndex.hasUnsureBytes`. A 304 leaves `requestedAt` of such a head as it is. */
+  hasUnsureBytes({ requestedAt }: Replica): boolean {
+    return this.#isUnsure(requestedAt);
+  }
+
+  #isUnsure(at: number): boolean {
+    const before = this.#options.unsureBefore();
+    return before !== undefined && at < before;
   }
 
   /** See `ReplicaIndex.isTrusted`. */
@@ -53,6 +66,11 @@ export class ReplicaValidity {
 
   isSetAside(response: Stamped): boolean {
     return this.#options.trust.periods.isSetAside(response);
+  }
+
+  /** See `ReplicaIndex.isWrittenBySession`. `now` is demand ms. */
+  isWrittenBySession(key16: Key16, now: number): boolean {
+    return this.#purges.writes.isReportedAfter(key16OfSession(key16), now - SESSION_WRITE_MS);
   }
 
   /** Whether a replica is gone for good. One that only the rules exclude returns with the earlier rules. */

@@ -2,6 +2,7 @@ import { createHmac } from 'node:crypto';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { PurgeSet } from '../../../protocol/purge/invalidation/purge-set.ts';
+import { Absence } from '../../../protocol/purge/notices/absence.ts';
 import type { Acknowledged } from '../../../protocol/purge/notices/acknowledgments.ts';
 import { Ledger } from '../../../protocol/purge/notices/ledger.ts';
 import {
@@ -74,6 +75,7 @@ class Node {
       ledger: new Ledger({ self, sign: (bytes) => mac(self, bytes), kinds: [this.#purges] }),
       verify: (pop, bytes, signature) => mac(pop, bytes).equals(signature),
       standalone: false,
+      absence: new Absence(false),
       unwritten: [],
       certified: () => true,
       roster: () => world.roster,

@@ -13,6 +13,7 @@ import {
   encodeConsensus,
 } from '../../../protocol/consensus/agreement/messages.ts';
 import type { BlobHash, RegionId, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
+import { versionsOf } from '../../../protocol/core/ports/versions.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { encode } from '../../../protocol/core/wire/codec.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../../protocol/demand/announcement.ts';
@@ -95,7 +96,7 @@ const notice = signNotice({ issuer: one.pop, seq: 12, body: purge! }, purges, no
 const ids = ['00'.repeat(8), '11'.repeat(8)];
 const noticeReplies: NoticesReply[] = [
   { type: 'push', acknowledged: ids },
-  { type: 'compare', ids: new Map([[one.pop, ids]]), more: true },
+  { type: 'compare', ids: new Map([[one.pop, ids]]), more: true, isSure: true },
   { type: 'fetch', notices: [unverifiedOf(notice)] },
 ];
 
@@ -221,13 +222,15 @@ export const wireTargets: readonly Target[] = [
     ],
     run: called(NOTICES_PROTOCOL),
   },
-  ...noticeReplies.map(
-    (reply): Target => ({
-      name: `notices-reply-${reply.type}`,
-      shape,
-      seeds: [NOTICES_PROTOCOL.reply.encode(reply)],
-      run: roundTrip(NOTICES_PROTOCOL.reply.decode, NOTICES_PROTOCOL.reply.encode),
-    }),
+  ...versionsOf(NOTICES_PROTOCOL).flatMap(({ id, reply: codec }) =>
+    noticeReplies.map(
+      (reply): Target => ({
+        name: `notices-reply-${reply.type}${id.endsWith('/1') ? '' : `-${id.at(-1)}`}`,
+        shape,
+        seeds: [codec.encode(reply)],
+        run: roundTrip(codec.decode, codec.encode),
+      }),
+    ),
   ),
   {
     name: 'catalogue-gossip',

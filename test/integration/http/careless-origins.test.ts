@@ -226,20 +226,18 @@ describe('An origin that only compares dates', () => {
     under.demand.push(minutes * 60_000);
     return text();
   };
-  const fullFetches = () => origin.seen.filter(({ headers }) => !headers['if-modified-since']).length;
+  const fullFetches = () =>
+    origin.seen.filter(({ method, headers }) => method === 'GET' && !headers['if-modified-since']).length;
 
-  it('hides a rollback for at most an hour', async () => {
+  it('hides a rollback only for the lifetime', async () => {
     await store(dated('2021'));
     origin.handler = dated('2019');
-    expect([await textAfter(1), await textAfter(40), await textAfter(20)]).toEqual(['2021', '2021', '2019']);
+    expect(await textAfter(1)).toBe('2019');
   });
 
-  it.each([
-    [2, false],
-    [1, true],
-  ])('sends an unchanged file %i times in two hours (date in 304: %s)', async (times, repeatsDate) => {
+  it.each([false, true])('sends an unchanged file once (date in 304: %s)', async (repeatsDate) => {
     await store(dated('2021', repeatsDate));
     for (let turn = 0; turn < 6; turn += 1) expect(await textAfter(20)).toBe('2021');
-    expect(fullFetches()).toBe(times);
+    expect(fullFetches()).toBe(1);
   });
 });

@@ -251,12 +251,13 @@ describe('Own', () => {
     ['X-Api-Key: 1', {}],
     ['Accept: */*', { 'cache-control': 'private' }],
     ['Accept: */*', { 'cache-control': 'no-store' }],
+    ['Accept: */*', { 'cache-control': 'no-cache' }],
     ['Accept: */*', { 'set-cookie': 'a=1' }],
   ])('prefetches no parts of a personal page for a client with %s and %j', async (field, own) => {
     await begin(
       ({ url }, response) =>
         void response
-          .writeHead(200, { 'content-type': 'text/html', ...(url === '/member' && own) })
+          .writeHead(200, { 'content-type': 'text/html', ...(url === '/member' ? own : FRESH) })
           .end(`<img src="${url}.png">`),
     );
     await get('/member', field);

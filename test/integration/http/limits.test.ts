@@ -88,8 +88,9 @@ function attack(bytes: string): Socket {
 }
 const eventually = <T>(read: () => T) => expect.poll(read, { timeout: 10_000, interval: 10 });
 const rejected = (limit: string) => under.metrics.counts.get(`limit_rejected_total ${limit}`) ?? 0;
+const NAVIGATION = 'Sec-Fetch-Mode: navigate\r\n';
 async function occupy(count: number): Promise<Socket[]> {
-  const sockets = Array.from({ length: count }, (_, n) => attack(head(`/slow${n}`)));
+  const sockets = Array.from({ length: count }, (_, n) => attack(head(`/slow${n}`, NAVIGATION)));
   await eventually(() => open.size + rejected('origin.connections')).toBe(count);
   return sockets;
 }
@@ -112,6 +113,7 @@ describe.runIf(hasLoopbackNetwork())('Abandoned requests', () => {
   it.each([
     ['resets', head('/slow', COOKIE), 1, 'resetAndDestroy'],
     ['closes', head('/slow', COOKIE), 1, 'destroy'],
+    ['leaves what may be a long poll', head('/slow'), 1, 'destroy'],
     ['leaves during a download', head('/large'), 1, 'resetAndDestroy'],
     [
       'leaves pipelined requests',

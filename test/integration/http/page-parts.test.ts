@@ -71,20 +71,25 @@ async function start(setting: Partial<EdgeSetting> = {}, control = 'max-age=60')
 }
 
 describe('The parts of a page', () => {
-  it.each(['max-age=60', 'no-cache'])(
-    'are ordered before its end, blockers first, with %s',
-    async (control) => {
-      const { get, ordered, paths, finish } = await start({}, control);
-      const page = get('/slow', NAVIGATION);
-      await expect.poll(paths).toContain('/a.png');
-      expect(paths().indexOf('/a.js')).toBeLessThan(paths().indexOf('/print.css'));
-      expect(ordered[paths().indexOf('/a.png')]?.clientHeaders).toContain(
-        'accept: image/avif,image/apng,image/svg+xml,image/*,*/*;q=0.8',
-      );
-      finish();
-      await page;
-    },
-  );
+  it('are only its code if the page cannot be reused, because a picture may be a captcha', async () => {
+    const { get, paths, under } = await start({}, 'no-cache');
+    under.edge.core.context.deps.fetchTimes.firstByte(under.site.id, 0);
+    await get('/', NAVIGATION);
+    await expect.poll(() => under.metrics.counts.get('scans_total html scanned')).toBe(1);
+    expect(paths()).toEqual(['/a.css?v=1', '/a.js']);
+  });
+
+  it('are ordered before its end, blockers first', async () => {
+    const { get, ordered, paths, finish } = await start();
+    const page = get('/slow', NAVIGATION);
+    await expect.poll(paths).toContain('/a.png');
+    expect(paths().indexOf('/a.js')).toBeLessThan(paths().indexOf('/print.css'));
+    expect(ordered[paths().indexOf('/a.png')]?.clientHeaders).toContain(
+      'accept: image/avif,image/apng,image/svg+xml,image/*,*/*;q=0.8',
+    );
+    finish();
+    await page;
+  });
 
   it.each(['session=1', 'theme=1'])(
     'are only its code under stripCookies for the cookie %s',

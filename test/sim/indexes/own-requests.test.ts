@@ -242,8 +242,8 @@ describe("The manual's table of own requests", () => {
       serve('/a.0123abcd.js', { body: 'import("./b.4567abcd.js")', cacheControl: IMMUTABLE }),
     index: () => world.pass(60),
   };
-  /** These need hundreds of hits, an old store or an operator. The tests of their features cause them. */
-  const OTHERS = ['control', 'shadow', 'confirmation', 'hint', 'named file', 'rehearsal'];
+  /** These need hundreds of hits, several addresses, an old store or an operator. The tests of their features cause them. */
+  const OTHERS = ['control', 'shadow', 'outsider', 'confirmation', 'hint', 'named file', 'rehearsal'];
   const manual = readFileSync(new URL('../../../docs/reference/origin-traffic.md', import.meta.url), 'utf8');
   const rows = [
     ...manual

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { verifyByPop } from '../../../protocol/cluster/membership/pop-key.ts';
+import { Absence } from '../../../protocol/purge/notices/absence.ts';
 import { Ledger } from '../../../protocol/purge/notices/ledger.ts';
 import { type Notice, noticeSigner, unverifiedOf } from '../../../protocol/purge/notices/notice.ts';
 import { Notices } from '../../../protocol/purge/notices/notices.ts';
@@ -129,6 +130,7 @@ describe('Notices with text records', () => {
     const machine = new Notices({
       ledger: pop.ledger,
       standalone: false,
+      absence: new Absence(false),
       unwritten: [],
       verify: verifyByPop,
       certified: (one) => one === A || one === B,

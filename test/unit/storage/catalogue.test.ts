@@ -66,6 +66,7 @@ async function pair(aheadMs = 0) {
         purges: purgesOf(n),
         trust: new Trust(() => undefined),
         reconciled: () => true,
+        unsureBefore: () => undefined,
         openEntries: (policy) =>
           SegmentStore.open({
             ...world,

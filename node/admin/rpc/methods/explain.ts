@@ -8,6 +8,7 @@ import { shownUrl } from '../../../../protocol/admin/monitoring/shown-url.ts';
 import type { DecidedResource } from '../../../../protocol/consensus/decision/participant.ts';
 import { isKey16, type Key16, type PopId, type SiteId } from '../../../../protocol/core/ids.ts';
 import type { Clock, DemandClock } from '../../../../protocol/core/ports/clock.ts';
+import { standingOf } from '../../../../protocol/core/replica.ts';
 import type { NewFileExplanation } from '../../../../protocol/placement/families.ts';
 import type { SourceTimes } from '../../../../protocol/placement/fetch-times.ts';
 import type { UtilityExplanation } from '../../../../protocol/placement/replica-utility.ts';
@@ -119,7 +120,7 @@ export const explain = method({
     const [held] = replicas;
     const keeping = await daemon.releases.keeping(replicas.map(({ id }) => id));
     const [release] = keeping.sort((a, b) => b.until - a.until);
-    const standing = held ? store.replicas.validity(held) : 'gone';
+    const standing = held ? standingOf(store.replicas.validity(held)) : 'gone';
     const isExpired = standing === 'valid' && !(await daemon.edge.premieres.isFresh(key16));
     const announcement = await announcementOf(daemon, key16);
     const newFile = store.utility.families.explain(key16);

@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import { FRONT_KINDS } from '../../../../protocol/purge/invalidation/fronts.ts';
+import { plansForOutages } from '../../../../protocol/sites/outages.ts';
 import type { Sites } from '../../../../protocol/sites/sites.ts';
 import type { Identity } from '../../../cluster/identity.ts';
 import type { Config } from '../../../config/config.ts';
@@ -51,7 +52,9 @@ export const frontConfig = method({
       daemon: isWildcard(listen.host) ? { ...listen, host: '127.0.0.1' } : listen,
       backups: await fronts.backups(kind),
       hosts: sites.all.length > 0 ? sites.all.flatMap(({ hosts }) => hosts) : ['*'],
-      servesStale: sites.all.every(({ cutOff }) => cutOff === 'serve-stale'),
+      servesStale: sites.all.every(
+        (site) => site.cutOff === 'serve-stale' && plansForOutages(site, config.http),
+      ),
     });
     return { files };
   },

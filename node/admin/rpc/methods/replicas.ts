@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { PresageError } from '../../../../protocol/core/errors.ts';
-import { fetchersOf } from '../../../../protocol/core/replica.ts';
+import { fetchersOf, standingOf } from '../../../../protocol/core/replica.ts';
 import { shortKey, sliceOf } from '../../../../protocol/core/slices.ts';
 import type { HeldReplica } from '../../../../protocol/replication/catalogue/held-replica.ts';
 import type { StoredResponse } from '../../../http/cache/stored-response.ts';
@@ -149,7 +149,7 @@ function rowOf(
     size,
     source: held.source,
     tier: (held.body ? index.get(key16).includes(held) : blobs.peek(content)) ? 'memory' : 'disk',
-    standing: index.validity(held),
+    standing: standingOf(index.validity(held)),
     version: stampText(version),
     fetchedBy: fetchersOf(held, identity.self).map(
       (id) => held.provenance?.sources.find(({ pop }) => pop === id)?.name ?? identity.name,

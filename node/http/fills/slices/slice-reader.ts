@@ -19,7 +19,9 @@ import type { Requester } from '../../admission/quotas.ts';
 import type { Resolved } from '../../admission/request.ts';
 import type { EdgeContext } from '../../cache/context.ts';
 import { during } from '../../messages/stopwatch.ts';
+import type { Fields } from '../../semantics/fields.ts';
 import type { ByteRange } from '../../semantics/ranges.ts';
+import { isOvertakenBy } from '../../semantics/validators.ts';
 import type { FillOutcome, FillRequest } from '../fill.ts';
 import type { Fills } from '../fills.ts';
 import { PURPOSES } from '../purposes.ts';
@@ -61,6 +63,8 @@ interface SliceWindow extends Iterable<[index: number, opening: Promise<OpenSlic
 export interface SliceClient {
   /** Set if another thread has begun the response at this time, demand ms. */
   readonly begunAt: number | undefined;
+  /** The fields of the head, and its replica if that is stored. */
+  readonly head: { readonly fields: Fields; readonly replica: Replica | undefined };
   /** The purge fence of the head, if that is stored. */
   readonly fence: PurgeFence | undefined;
   /** See `Permit.beforeFetch`. */
@@ -107,9 +111,21 @@ export class SliceReader {
     return this.#context.deps.index.isSetAside(this.#start);
   }
 
-  /** A response that is taken over has only the present settings of its site. */
+  /** Whether new bytes may be of another file. A response that is taken over has only the present settings of its site. */
   get hasLostOrigin(): boolean {
-    return this.#client?.begunAt !== undefined && this.isFormer;
+    return this.isUnsure || (this.#client?.begunAt !== undefined && this.isFormer);
+  }
+
+  /** Whether the file may have been replaced and purged while this PoP was stopped, although it has kept its validator. */
+  get isUnsure(): boolean {
+    const head = this.#client?.head.replica;
+    return head !== undefined && this.#context.deps.index.hasUnsureBytes(head);
+  }
+
+  /** Whether a slice with the validator of the head also has the bytes that belong to it. */
+  #fitsHead(slice: Replica): boolean {
+    const isSameSide = this.#context.deps.index.hasUnsureBytes(slice) === this.isUnsure;
+    return isSameSide && !isOvertakenBy(slice.headers, this.#client?.head.fields ?? []);
   }
 
   /** Returns the first slice of some ranges that is not stored, if any. */
@@ -322,6 +338,11 @@ export class SliceReader {
       outcome.kind === 'failed' && outcome.error.data.retryAfterMs !== undefined && !fill.isOwnRequest;
     if (outcome.kind === 'failed' && !leader && this.#client && !isLimited)
       throw new PresageError('CONTENT_MISSING', 'another request for the slice has failed');
+    const isUnfit =
+      outcome.kind === 'stored'
+        ? !this.#fitsHead(outcome.replica)
+        : outcome.kind === 'streaming' && isOvertakenBy(outcome.headers, this.#client?.head.fields ?? []);
+    if (isUnfit && !isLast) throw new PresageError('CONTENT_MISSING', 'the slice may be older than its head');
     const isFromPeer =
       outcome.kind === 'streaming' ? outcome.isFromPeer : outcome.kind === 'stored' && outcome.how === 'peer';
     if (isFromPeer) this.fetched ??= 'peer';
@@ -377,7 +398,8 @@ export class SliceReader {
     return (await during(this.#request.requester.stopwatch, 'disk', index.load(key16), true)).find(
       (replica) =>
         (index.validity(replica) !== 'gone' || isRetained(replica)) &&
-        index.isSetAside(replica) === this.isFormer,
+        index.isSetAside(replica) === this.isFormer &&
+        this.#fitsHead(replica),
     );
   }
 }

@@ -124,6 +124,10 @@ export class Slices {
     const isFromStore = source.kind === 'hit' || source.kind === 'stale';
     const mayFetch = !request.directives.has('only-if-cached');
     const wanted = rangesToSend(request, head.fields, file.size, context.deps.clock.now());
+    if (source.stored && reader.isUnsure && (await reader.firstMissing(wanted)) !== undefined) {
+      await context.deps.index.drop(resolved.key16, source.stored.replica.variant);
+      return undefined;
+    }
     const checked = (range: ByteRange) => checkedRanges(range, !request.range);
     if (request.lane === 'personal' && mayFetch && !slicer.downloadOf(permit, file)) {
       const isLacking = (await reader.firstLacking(wanted.flatMap(checked))) !== undefined;
@@ -290,6 +294,7 @@ export class Slices {
     const reading = fillFor(request.range ? 'client' : 'download', wanted, { skipsPeers: isOwn });
     return new SliceReader(this.#context, this.#fills, file, reading, {
       begunAt,
+      head: { fields: head.fields, replica: head.source.stored?.replica },
       fence,
       beforeFetch: permit.beforeFetch,
       // Fetch the rest of the slice if it will be read: the reader of a segment goes on, but one that seeks does not.

@@ -154,6 +154,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
       purges,
       hybrid,
       reconciled: () => notices.reconciled && !notices.damaged,
+      unsureBefore: () => undefined,
       trust,
       openEntries: async (policy) =>
         SegmentStore.open({

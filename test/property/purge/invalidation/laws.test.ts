@@ -4,6 +4,7 @@ import { PresageError } from '../../../../protocol/core/errors.ts';
 import { compareStamps, HybridClock, MAX_DRIFT_MS } from '../../../../protocol/core/hybrid-clock.ts';
 import type { BlobHash } from '../../../../protocol/core/ids.ts';
 import type { PurgeFence, Stamp } from '../../../../protocol/core/replica.ts';
+import { standingOf } from '../../../../protocol/core/replica.ts';
 import type { PurgeNotice } from '../../../../protocol/purge/invalidation/purge.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../../../../protocol/purge/notices/messages.ts';
 import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../../../protocol/replication/catalogue/messages.ts';
@@ -212,7 +213,7 @@ describe('PurgeSet', () => {
           const since = here.ordinal;
           here.ledger.apply(purge);
           handles.forEach((handle, i) => {
-            const found = here.check(none, handle, since);
+            const found = standingOf(here.check(none, handle, since));
             if (rank[found] > rank[worst[i]!]) worst[i] = found;
             expect(worst[i]).toBe(here.check(none, handle));
           });

@@ -65,6 +65,7 @@ class Fixture {
         random: () => undefined,
       },
       reconciled: () => this.reconciled,
+      unsureBefore: () => undefined,
       cutOff: () => 'revalidate',
       random: seededRandom(1),
       trackedResources: 1_024,

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { verifyByPop } from '../../../../protocol/cluster/membership/pop-key.ts';
 import { Topology } from '../../../../protocol/cluster/membership/topology.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
+import { Absence } from '../../../../protocol/purge/notices/absence.ts';
 import type { NoticesCall, NoticesReply } from '../../../../protocol/purge/notices/messages.ts';
 import { signNotice, unverifiedOf } from '../../../../protocol/purge/notices/notice.ts';
 import { Notices, WAIT_MS } from '../../../../protocol/purge/notices/notices.ts';
@@ -23,6 +24,7 @@ const request = {
 /** Options of a PoP in a cluster whose PoPs all have valid certificates. */
 const defaults: Omit<NoticesOptions, 'ledger'> = {
   standalone: false,
+  absence: new Absence(false),
   unwritten: [],
   verify: verifyByPop,
   certified: () => true,
@@ -46,7 +48,7 @@ class Bench {
   /** Connects a peer whose notices are already in sync. */
   join(peer: PopId): NoticesEffect[] {
     const [call] = of(this.step({ type: 'peer', peer, up: true }), 'call');
-    const reply: NoticesReply = { type: 'compare', ids: new Map(), more: false };
+    const reply: NoticesReply = { type: 'compare', ids: new Map(), more: false, isSure: true };
     return this.step({ type: 'answered', token: call!.token, reply });
   }
 }
@@ -237,7 +239,11 @@ describe('A purge before the first reconciliation', () => {
     };
     expect(deliver(bench.step({ type: 'issue', token: 7, request }))).toEqual([]);
     const compared = (ids: Map<PopId, string[]>) =>
-      bench.step({ type: 'answered', token: compare!.token, reply: { type: 'compare', ids, more: false } });
+      bench.step({
+        type: 'answered',
+        token: compare!.token,
+        reply: { type: 'compare', ids, more: false, isSure: true },
+      });
     return { bench, deliver, compared };
   };
 
@@ -336,7 +342,7 @@ describe('Reconciliation', () => {
     const bench = new Bench();
     const purge = theirs();
     const [compare] = of(bench.step({ type: 'peer', peer: B, up: true }), 'call');
-    const ids: NoticesReply = { type: 'compare', ids: new Map([[B, [purge.id]]]), more: false };
+    const ids: NoticesReply = { type: 'compare', ids: new Map([[B, [purge.id]]]), more: false, isSure: true };
     const [fetch] = of(bench.step({ type: 'answered', token: compare!.token, reply: ids }), 'call');
     const reply: NoticesReply = { type: 'fetch', notices: [unverifiedOf(purge)] };
     const effects = bench.step({ type: 'answered', token: fetch!.token, reply });

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { PopId } from '../../../../protocol/core/ids.ts';
+import { Absence } from '../../../../protocol/purge/notices/absence.ts';
 import { NOTICES_PROTOCOL } from '../../../../protocol/purge/notices/messages.ts';
 import { Notices } from '../../../../protocol/purge/notices/notices.ts';
 import type { NoticesEffect, NoticesInput } from '../../../../protocol/purge/notices/steps.ts';
@@ -21,6 +22,7 @@ class Links {
       const machine = new Notices({
         ledger: purges.ledger,
         standalone: false,
+        absence: new Absence(false),
         unwritten: [],
         // Signatures have tests of their own.
         verify: () => true,
