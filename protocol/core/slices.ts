@@ -76,6 +76,9 @@ export function sliceKey({ file: { key, size, validator, coding, variant }, inde
 
 const encoded = memoized((version) => Buffer.from(version).toString('base64url'));
 
+export const isSameVersion = (a: SlicedFile, b: SlicedFile): boolean =>
+  sliceKey({ file: a, index: 0 }) === sliceKey({ file: b, index: 0 });
+
 /** The inverse of `sliceKey`. Returns undefined for any other key. */
 export const sliceOf = (key: string): Slice | undefined => (key.includes('#') ? parsed(key) : undefined);
 

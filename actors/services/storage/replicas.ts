@@ -160,6 +160,7 @@ export class ReplicaStore implements ReplicaIndex {
       secretOf: (site) => purges.hashesOf(site)?.secret,
       has: (key16) => this.has(key16),
       isDiskAway: () => deps.roster?.isAnyAway === true,
+      yieldTurn,
     });
     const deleting = (content: BlobHash): void => void this.lost(content).catch(() => undefined);
     this.#unused = new UnusedBlobs({ blobs, clock, log, metrics, deleting });

@@ -4,7 +4,7 @@ import { type Key16, key16Of, type ResourceKey, type SiteId } from '../../../pro
 import type { Database, Table, TableSpec } from '../../../protocol/core/ports/database.ts';
 import { MAX_RECORD_BYTES } from '../../../protocol/core/ports/entries.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
-import { fileOfHead, type SlicedFile, sliceCount, sliceKey, sliceOf } from '../../../protocol/core/slices.ts';
+import { fileOfHead, isSameVersion, sliceCount, sliceKey, sliceOf } from '../../../protocol/core/slices.ts';
 import { decode, encode } from '../../../protocol/core/wire/codec.ts';
 import { rows, text } from '../../../protocol/core/wire/schemas.ts';
 import { META } from './meta.ts';
@@ -13,7 +13,7 @@ import { META } from './meta.ts';
 // that has kept its size and validator. But the key of a slice names its version, so a URL does not lead to its slices. Nor
 // does its head, which may have been evicted or replaced, or may never have come.
 //
-// So a URL is listed here from the first request for a slice on, also on disk. Its row names its versions. Each new row
+// So a URL is listed here from the first request for a slice on, also on disk. Its row names the versions that have slices. Each new row
 // pays for a look at two older ones, which go if none of their slices is left.
 //
 // - A URL with slices is always listed. One without may be, and a write to it then costs a purge.
@@ -21,23 +21,25 @@ import { META } from './meta.ts';
 
 /** Number of versions that need no write to the database, because they were listed last. */
 const RECENT_MAX = 4_096;
-/** Beyond these numbers of versions and of slices, a row stays until a write, because a look at it would take too long. */
-const LOOKED_UP_MAX = { versions: 32, slices: 8_192 };
+/** A row with this many versions has no room for the next, and so stays until a write. */
+const VERSIONS_MAX = 32;
+/** Slices that are looked up before clients get their turn. */
+const LOOKUPS_IN_TURN = 256;
 const PRUNED_ROWS = 2;
 /** The key in `META` that says that the table is complete. */
 const LISTED = 'sliced-files';
 
-/** A site, and the key of the first slice of each version. */
+/** A site, and for each version with slices the key of one, at which the search for them begins. */
 type Row = [site: SiteId, versions: string[]];
 
-const SCHEMA = v.strictTuple([text(256), rows(text(65_536), LOOKED_UP_MAX.versions)]);
+const SCHEMA = v.strictTuple([text(256), rows(text(65_536), VERSIONS_MAX)]);
 const SLICED_FILES: TableSpec<Row> = {
   name: 'slicedFiles',
   encode: (row) => encode(row),
   decode: (data) =>
     decode(data, {
       name: 'sliced file',
-      maxBytes: LOOKED_UP_MAX.versions * MAX_RECORD_BYTES,
+      maxBytes: VERSIONS_MAX * MAX_RECORD_BYTES,
       schema: SCHEMA,
     }) as Row,
 };
@@ -52,13 +54,14 @@ export interface SlicedFilesDeps {
   has(key16: Key16): boolean;
   /** Whether a disk is absent, whose slices may return. */
   isDiskAway(): boolean;
+  yieldTurn(): Promise<void>;
 }
 
 export class SlicedFiles {
   readonly #deps: SlicedFilesDeps;
   readonly #table: Table<Row>;
   readonly #listed = new Set<number>();
-  /** The version of each URL that was listed last. */
+  /** The version of each URL that was listed last, or an empty text after a head. */
   readonly #recent = new BoundedMap<Key16, string>(RECENT_MAX);
   #isComplete = false;
   #isClosed = false;
@@ -96,19 +99,22 @@ export class SlicedFiles {
 
   /** Lists the file of a head or a slice, and returns whether that needed a write. Does nothing for another resource. */
   note(resource: { readonly key: ResourceKey; readonly site: SiteId } | Replica): boolean {
-    const file = sliceOf(resource.key)?.file ?? ('status' in resource ? fileOfHead(resource) : undefined);
+    const slice = sliceOf(resource.key);
+    const file = slice?.file ?? ('status' in resource ? fileOfHead(resource) : undefined);
     const secret = file && this.#deps.secretOf(resource.site);
     if (!file || !secret) return false;
-    const [key16, version] = [key16Of(file.key, secret), sliceKey({ file, index: 0 })];
-    if (this.#recent.get(key16) === version) return false;
+    const [key16, version] = [key16Of(file.key, secret), slice ? sliceKey({ file, index: 0 }) : ''];
+    if (slice ? this.#recent.get(key16) === version : this.#recent.has(key16)) return false;
     this.#recent.set(key16, version);
     this.#listed.add(numberOf(key16));
     this.#change(async () => {
-      const [, versions = []] = (await this.#table.get(key16)) ?? [];
-      if (versions.includes(version) || versions.length === LOOKED_UP_MAX.versions) return;
-      const left = versions.filter((other) => this.#hasSlices(other, secret));
-      await this.#table.put(key16, [resource.site, [...left, version]]);
-      if (versions.length === 0) await this.#prune();
+      const row = await this.#table.get(key16);
+      const [, versions = []] = row ?? [];
+      const isNamed = versions.some((other) => isSameVersion(sliceOf(other)?.file ?? file, file));
+      if (row && (!slice || isNamed || versions.length === VERSIONS_MAX)) return;
+      const left = await this.#withSlices(versions, secret);
+      await this.#table.put(key16, [resource.site, slice ? [...left, resource.key] : left]);
+      if (!row) await this.#prune();
     });
     return true;
   }
@@ -137,22 +143,29 @@ export class SlicedFiles {
     this.#cursor = next.length < PRUNED_ROWS ? '' : (next.at(-1)?.[0] ?? '');
     for (const [name, [site, versions]] of next) {
       const [key16, secret] = [name as Key16, this.#deps.secretOf(site)];
-      const isLeft =
-        this.#recent.has(key16) ||
-        this.#deps.has(key16) ||
-        versions.length === LOOKED_UP_MAX.versions ||
-        // A site that the charter has lost may return with its responses.
-        versions.some((version) => !secret || this.#hasSlices(version, secret));
-      if (!isLeft) this.forget(key16);
+      const isInUse = (): boolean => this.#recent.has(key16) || this.#deps.has(key16);
+      // A site that the charter has lost may return with its responses.
+      if (!secret || isInUse() || versions.length === VERSIONS_MAX) continue;
+      if ((await this.#withSlices(versions, secret)).length === 0 && !isInUse()) this.forget(key16);
     }
   }
 
-  #hasSlices(version: string, secret: Uint8Array): boolean {
-    const file: SlicedFile | undefined = sliceOf(version)?.file;
-    if (!file) return false;
-    if (sliceCount(file) > LOOKED_UP_MAX.slices || this.#deps.isDiskAway()) return true;
-    for (let index = 0; index < sliceCount(file); index++)
-      if (this.#deps.has(key16Of(sliceKey({ file, index }), secret))) return true;
+  async #withSlices(versions: readonly string[], secret: Uint8Array): Promise<string[]> {
+    const left: string[] = [];
+    for (const version of versions) if (await this.#hasSlices(version, secret)) left.push(version);
+    return left;
+  }
+
+  async #hasSlices(version: string, secret: Uint8Array): Promise<boolean> {
+    const first = sliceOf(version);
+    if (!first) return false;
+    const { file } = first;
+    const count = sliceCount(file);
+    for (let step = 0; step < count; step++) {
+      if (step % LOOKUPS_IN_TURN === LOOKUPS_IN_TURN - 1) await this.#deps.yieldTurn();
+      const key16 = key16Of(sliceKey({ file, index: (first.index + step) % count }), secret);
+      if (this.#deps.isDiskAway() || this.#deps.has(key16)) return true;
+    }
     return false;
   }
 }

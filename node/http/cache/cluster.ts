@@ -86,7 +86,7 @@ export interface PeerFill {
       readonly isBulk?: boolean;
       /** See `Pull.firstByteOf`. */
       readonly firstByteOf?: (size: number) => number | undefined;
-      /** See `FillDetails.awaitRun`. */
+      /** See `FillDetails.awaitBatch`. */
       readonly beforeStore?: (() => Promise<void>) | undefined;
       /** Called if PoPs store the resource, but the origin is expected to be faster. */
       readonly onSlowerPeers?: (reserve: HedgedPull) => void;

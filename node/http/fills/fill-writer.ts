@@ -73,7 +73,7 @@ export class FillWriter {
   /** Streams the body from the origin to both the clients and the store. */
   async #pump(
     fill: Fill,
-    { resolved, lines, source, isBackground, beforeStore, awaitRun, model, stored: former }: FillRequest,
+    { resolved, lines, source, isBackground, beforeStore, awaitBatch, model, stored: former }: FillRequest,
     { response, ticket, parent, requestedAt, receivedAt, silence: ofDownload }: Fetched,
     { headers, variant, file, end }: Pick<Streaming, 'headers' | 'variant' | 'file' | 'end'>,
     body: StreamingBody,
@@ -158,9 +158,9 @@ export class FillWriter {
     if (!isPaced && !parent)
       fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);
     if (beforeStore && body.fitsMemory) await beforeStore({ headers, read: () => bytesOf(body.read()) });
-    const run = awaitRun?.();
+    const batch = awaitBatch?.();
     // Store at once if many bodies wait. A full backlog would keep further ones out of the store.
-    if (run && !this.backlog.isHalfFull) await run;
+    if (batch && !this.backlog.isHalfFull) await batch;
     // Discard an outdated body only if it fits in memory. Otherwise, readers that have fallen behind need the blob.
     if (fill.isOutdated && body.fitsMemory) {
       stopStoring(new PresageError('CONTENT_FENCED'));

@@ -28,7 +28,7 @@ import { unkeyedList } from '../semantics/unkeyed.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { Lock } from './lock.ts';
 import type { Purpose } from './purposes.ts';
-import type { AwaitRun } from './slices/runs.ts';
+import type { AwaitBatch } from './slices/batches.ts';
 import type { StreamingBody } from './streaming-body.ts';
 import type { Waiters } from './waiters.ts';
 
@@ -291,7 +291,7 @@ export interface FillDetails {
   readonly model?: Pick<StoredResponse, 'status' | 'file' | 'bodyId'>;
   readonly clearance?: string | undefined;
   /** Set for a slice that is stored together with others. */
-  readonly awaitRun?: AwaitRun | undefined;
+  readonly awaitBatch?: AwaitBatch | undefined;
   /** Delays the storing of a response from the origin. Until then, clients get the previous one while it is fresh. */
   readonly beforeStore?: (content: Content) => Promise<unknown>;
 }

@@ -449,7 +449,7 @@ export class Upstream {
         endsAtParent: route?.isHeld && !PURPOSES[purpose].isBulk && !isPulledFromParent(request),
         onBehalf: parents && { parents, headers },
         firstByteOf: (size) => parseRanges(lines('range')[0] ?? '', size)?.[0]?.start,
-        beforeStore: request.awaitRun,
+        beforeStore: request.awaitBatch,
         ...hooks,
         ...(younger && { variant: younger.variant, maxAgeMs: younger.maxAgeMs, isUnread: younger.isUnread }),
         ...(pace && { pace }),

@@ -24,6 +24,7 @@ import { hitOn } from '../cache/source.ts';
 import { ageOf, type StoredResponse } from '../cache/stored-response.ts';
 import { Handover } from '../delivery/delivery.ts';
 import { CHECKED_BYTES, checkedRanges } from '../fills/slices/checked-ranges.ts';
+import { JoinedRanges } from '../fills/slices/joined-ranges.ts';
 import { during } from '../messages/stopwatch.ts';
 import { type ByteRange, RANGES_MAX, reachesPast } from '../semantics/ranges.ts';
 import { rangesToSend } from '../semantics/requested-ranges.ts';
@@ -62,6 +63,7 @@ interface Read extends Kept {
 export class StoredHits {
   readonly #deps: StoredHitsDeps;
   readonly #lookup: CopyLookup;
+  readonly #joinedRanges = new JoinedRanges((slice) => this.mayHave(slice));
   readonly #scopes = new WeakMap<Site, SiteScopes>();
 
   constructor(deps: StoredHitsDeps) {
@@ -82,6 +84,7 @@ export class StoredHits {
     const now = this.#deps.context.deps.demand.now();
     if (!selected || !isPlainHit(admitted, selected, now)) return undefined;
     const { stored } = selected;
+    if (this.#joinedRanges.needsConfirmation(admitted, stored, now)) return undefined;
     const { replica, file, fields, status } = stored;
     if (!copied && !(await this.#keep(replica as Read, admitted))) return undefined;
     const body = file ? await this.#bodyOfFile(admitted, stored, file) : this.#bodyOf(replica);

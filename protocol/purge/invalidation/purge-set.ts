@@ -225,7 +225,7 @@ export class PurgeSet implements NoticeKind<Purge> {
     return widest ? [...purges, { target: widest.all, soft: false }] : purges;
   }
 
-  /** Adds a write to `writes`. One to a stem makes the replicas below it stale at once. */
+  /** Adds a write to `writes`. One to a stem applies to the replicas below it at once. */
   wrote(write: Write): Write | undefined {
     if (write.stem === undefined) return this.writes.add(write);
     const added = this.writes.add({ ...write, ordinal: ++this.#ordinal });
@@ -539,7 +539,7 @@ export class PurgeSet implements NoticeKind<Purge> {
 
   /**
    * Checks content with this fence against the purges applied after the position `since`: `gone` if the fence does not
-   * cover a hard one, `stale` if it does not cover a soft one or a stem was written. With `since` 0, all purges count.
+   * cover a hard one, `stale` if it does not cover a soft one. A write to a stem counts as its purge. With `since` 0, all purges count.
    * Content that was last checked before a forgotten purge is `gone`.
    */
   check(fence: PurgeFence, handle: PurgeHandle, since = 0): Validity {
@@ -560,7 +560,8 @@ export class PurgeSet implements NoticeKind<Purge> {
         if (!found.purge.soft) return 'gone';
         if (!handle.slice) validity = 'stale';
       }
-    return !handle.slice && this.writes.isBelowWritten(handle.key, since) ? 'stale' : validity;
+    if (this.writes.isBelowWritten(handle.key, since, true)) return 'gone';
+    return !handle.slice && this.writes.isBelowWritten(handle.key, since, false) ? 'stale' : validity;
   }
 
   /** Whether signed purges prove every number in a fence. A higher number would exempt content from future purges. */

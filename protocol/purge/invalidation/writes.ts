@@ -140,9 +140,13 @@ export class Writes {
     return !(write.isCreated && write.namesHash && (status === 200 || status === HEAD_STATUS));
   }
 
-  /** Whether a stem of a key has been written after the position `since`. */
-  isBelowWritten(key: ResourceKey, since: number): boolean {
-    return this.#stems.size > 0 && someStem(key, (stem) => (this.#stems.get(stem)?.ordinal ?? 0) > since);
+  /** Whether a stem of a key has been written after the position `since`. With `isHard`, only a replacement counts. */
+  isBelowWritten(key: ResourceKey, since: number, isHard: boolean): boolean {
+    if (this.#stems.size === 0) return false;
+    return someStem(key, (stem) => {
+      const { ordinal = 0, soft } = this.#stems.get(stem) ?? {};
+      return ordinal > since && !(isHard && soft);
+    });
   }
 
   /** Forgets the writes that a new purge of this PoP covers. */

@@ -265,6 +265,48 @@ describe('Sliced files', () => {
     await expectRange(0, MIB + 1, third);
   });
 
+  describe('for a client that joins ranges without If-Range', () => {
+    const NEW = Buffer.from(FILM).reverse();
+    async function change(type: string, isWhole = false): Promise<number> {
+      await begin();
+      origin.fields = { 'content-type': type };
+      await (isWhole ? get() : get(`0-${2 * MIB - 1}`));
+      await stored(isWhole ? 10 : 2);
+      origin.put('/film', NEW);
+      under.demand.push(12_000);
+      return origin.requests.length;
+    }
+
+    it('gives all ranges of a partly stored file from its new version', async () => {
+      await change('application/zip');
+      await Promise.all([0, 1, 5].map((at) => expectRange(at * MIB, (at + 1) * MIB, NEW)));
+    });
+
+    it('confirms an unchanged file once for all ranges of ten seconds', async () => {
+      const asked = await change('application/zip');
+      origin.put('/film', FILM, '"1"');
+      await Promise.all([0, 1].map((at) => expectRange(at * MIB, (at + 1) * MIB)));
+      await expectRange(9, 99);
+      expect(origin.requests.slice(asked).map((headers) => headers['if-none-match'])).toEqual(['"1"']);
+    });
+
+    it.each([
+      ['a wholly stored file', 'application/zip', true, {}],
+      ['a video', 'video/mp4', false, {}],
+      ['a range with If-Range', 'application/zip', false, { 'if-range': '"1"' }],
+    ])('does not confirm %s', async (_, type, isWhole, headers) => {
+      const asked = await change(type, isWhole);
+      const { body } = await get(`${MIB}-${MIB + 99}`, headers);
+      expect([body.equals(FILM.subarray(MIB, MIB + 100)), origin.requests.length]).toEqual([true, asked]);
+    });
+
+    it('serves the stored slices while the origin fails', async () => {
+      await change('application/zip');
+      origin.refuse = () => [503];
+      await expectRange(0, MIB);
+    });
+  });
+
   it('completes a response if the origin stops supporting ranges', async () => {
     await begin();
     await expectRange(0, 2);

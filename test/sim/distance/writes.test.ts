@@ -1,5 +1,7 @@
 import { afterEach, describe, expect, it } from 'vitest';
+import { contentRange, parseRanges } from '../../../node/http/semantics/ranges.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
 import { IS_LONG } from '../../support/programs.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
 import type { Reply, ServerRequest } from '../world/server.ts';
@@ -103,6 +105,33 @@ describe('A write through one PoP', () => {
     await cluster.wait(10);
     await cluster.add(FAR, 5_000);
     for (const pop of [FAR, NEIGHBOR]) expect(await read(pop, '/a')).toEqual(['v2']);
+  });
+
+  it.each([
+    ['MOVE', '/from/', ['Destination', '/to/'], '/to/film'],
+    ['DELETE', '/to/', [], '/to/film'],
+    ['PUT', '/to/film', [], '/to/film?download'],
+  ])('%s %s %j ends the slices of %s, whose ETag stays', async (method, target, headers, path) => {
+    await start();
+    const size = 10 * SLICE_BYTES;
+    cluster.origin.handler = async (asked) => {
+      if (asked.method !== 'GET') return reply(asked);
+      const fields = { etag: '"same"', 'cache-control': 'max-age=3600', 'accept-ranges': 'bytes' };
+      if (asked.headers['if-none-match']) return { status: 304, headers: fields };
+      const [range] = parseRanges(String(asked.headers.range), size) ?? [];
+      const body = Buffer.alloc(size, `${origin.version}`).subarray(range?.start, range?.end);
+      const place = range && { 'content-range': contentRange(range, size) };
+      return { status: range ? 206 : 200, headers: { ...fields, ...place }, body };
+    };
+    // The second purge has to wait, and its write must hold meanwhile.
+    for (const pops of [[NEIGHBOR, FAR], [FAR]]) {
+      for (const pop of pops) await send(pop, 'GET', path, ['Range', `bytes=0-${2 * SLICE_BYTES - 1}`]);
+      await cluster.wait(pops.length > 1 ? 1_000 : 0);
+      await send(FAR, method, target, headers);
+      await cluster.wait(pops.length > 1 ? 300 : 0);
+      for (const pop of pops)
+        expect(new Set(await send(pop, 'GET', path))).toEqual(new Set(`${origin.version}`));
+    }
   });
 
   it('is purged after a crash, although its purge had to wait', async () => {
@@ -382,7 +411,8 @@ describe('Many writes', () => {
     await flood('/a');
     await cluster.wait(2_000);
     expect(await read(NEIGHBOR, '/a199/x')).toEqual(current([1]));
-    expect(purges()).toBeLessThan(5);
+    // The hard purges of the first folders stay beside it.
+    expect(purges()).toBeLessThan(32);
     await store(NEIGHBOR, '/b199/x');
     await flood('/b');
     await cluster.wait(10_000);

@@ -10,15 +10,15 @@ import { VirtualDatabase } from '../../sim/world/database.ts';
 const SECRET = new Uint8Array(32);
 const idOf = (key: string) => key16Of(key as ResourceKey, SECRET);
 
-function sliceIn(key: string) {
+function sliceIn(key: string, slices = 9, index = 5) {
   const file = {
     key: key as ResourceKey,
-    size: 9 * SLICE_BYTES,
+    size: slices * SLICE_BYTES,
     validator: '"1"',
     coding: 'identity',
     variant: '',
   };
-  return { key: sliceKey({ file, index: 5 }), site: 'a' as SiteId };
+  return { key: sliceKey({ file, index }), site: 'a' as SiteId };
 }
 
 async function* nothing(): AsyncGenerator<Replica> {
@@ -36,6 +36,7 @@ function storeOf() {
       secretOf: () => SECRET,
       has: (key16) => stored.has(key16),
       isDiskAway: () => false,
+      yieldTurn: async () => undefined,
     });
     await files.open(replicas());
     return files;
@@ -69,15 +70,18 @@ describe('SlicedFiles', () => {
     await expect.poll(() => [files.has(idOf('a/page')), files.has(idOf('a/film'))]).toEqual([false, true]);
   });
 
-  it('forgets a URL whose slices have all been evicted, and no other', async () => {
-    const { start, stored } = storeOf();
-    const first = await start();
-    for (const key of ['a/kept', 'a/evicted']) first.note(sliceIn(key));
-    stored.add(idOf(sliceIn('a/kept').key));
-    await first.close();
-    const second = await start();
-    for (let n = 0; n < 20; n += 1) second.note(sliceIn(`a/${n}`));
-    await second.close();
-    expect([second.has(idOf('a/kept')), second.has(idOf('a/evicted'))]).toEqual([true, false]);
-  });
+  it.each([9, 20_000])(
+    'forgets a URL whose %i slices have all been evicted, and no other',
+    async (slices) => {
+      const { start, stored } = storeOf();
+      const first = await start();
+      for (const key of ['a/kept', 'a/evicted']) first.note(sliceIn(key, slices));
+      stored.add(idOf(sliceIn('a/kept', slices, 4).key));
+      await first.close();
+      const second = await start();
+      for (let n = 0; n < 20; n += 1) second.note(sliceIn(`a/${n}`));
+      await second.close();
+      expect([second.has(idOf('a/kept')), second.has(idOf('a/evicted'))]).toEqual([true, false]);
+    },
+  );
 });

@@ -1,13 +1,17 @@
 import { SLICE_BYTES } from '../../../../protocol/core/slices.ts';
-import { RUN_SLICES_MAX } from './runs.ts';
+import { BATCH_SLICES_MAX } from './batches.ts';
 
-/** Maximum distance. A player may leave at any time, and a copy fetches its next run while it stores the last. */
-const BYTES_MAX = { player: 3 * SLICE_BYTES, download: 7 * SLICE_BYTES, copy: RUN_SLICES_MAX * SLICE_BYTES };
+/** Maximum distance. A player may leave at any time, and a copy fetches its next batch while it stores the last. */
+const BYTES_MAX = {
+  player: 3 * SLICE_BYTES,
+  download: 7 * SLICE_BYTES,
+  copy: BATCH_SLICES_MAX * SLICE_BYTES,
+};
 /** Rate with which a download fills a long path from its first slice on: 200 Mbit/s. */
 const DOWNLOAD_BYTES_PER_MS = 25_000;
 
-/** A client's run is at most this share of what it has read, because it may leave before the run's end. */
-const RUN_SHARE = 1 / 8;
+/** A client's batch is at most this share of what it has read, because it may leave before the batch's end. */
+const BATCH_SHARE = 1 / 8;
 
 /** Decides how far ahead of a reader slices are fetched. */
 export class ReadAhead {
@@ -26,10 +30,10 @@ export class ReadAhead {
     return Math.min(BYTES_MAX[this.#reader], wanted);
   }
 
-  /** The number of slices that are opened together; see `runs.ts`. */
-  get runSlices(): number {
-    const bytes = this.#reader === 'copy' ? this.#readBytes : RUN_SHARE * this.#readBytes;
-    return Math.max(1, Math.min(RUN_SLICES_MAX, Math.floor(bytes / SLICE_BYTES)));
+  /** The number of slices that are opened together; see `batches.ts`. */
+  get batchSlices(): number {
+    const bytes = this.#reader === 'copy' ? this.#readBytes : BATCH_SHARE * this.#readBytes;
+    return Math.max(1, Math.min(BATCH_SLICES_MAX, Math.floor(bytes / SLICE_BYTES)));
   }
 
   read(bytes: number): void {

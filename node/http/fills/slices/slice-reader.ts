@@ -26,9 +26,9 @@ import type { FillOutcome, FillRequest } from '../fill.ts';
 import type { Fills } from '../fills.ts';
 import { PURPOSES } from '../purposes.ts';
 import { StreamingBody } from '../streaming-body.ts';
+import { type AwaitBatch, Batch } from './batches.ts';
 import type { Download } from './download.ts';
 import { ReadAhead } from './read-ahead.ts';
-import { type AwaitRun, Run } from './runs.ts';
 
 /** Length up to which a range is probably read to its end, like a segment of a stream. */
 const SEGMENT_BYTES_MAX = 2 * SLICE_BYTES;
@@ -50,7 +50,7 @@ interface Opening {
   readonly attempt?: number;
   /** Whether the client's quota has already counted the fetch. */
   readonly isCounted?: boolean;
-  readonly awaitRun?: AwaitRun | undefined;
+  readonly awaitBatch?: AwaitBatch | undefined;
 }
 
 /** The slices that are open ahead of a reader, with their numbers. */
@@ -235,12 +235,12 @@ export class SliceReader {
         !memory.isExhausted && this.#fills.slicer.mayReadAhead(this.#request.requester, this.#file);
       const horizon = position + (isAhead ? ahead.bytes : 0);
       while (next <= last && next * SLICE_BYTES <= horizon)
-        openRun(Math.min(last + 1 - next, isAhead ? ahead.runSlices : 1));
+        openBatch(Math.min(last + 1 - next, isAhead ? ahead.batchSlices : 1));
     };
-    const openRun = (count: number) => {
-      const [run, startedAt] = [count > 1 ? new Run(clock) : undefined, clock.monotonic()];
-      for (const awaitRun of Array.from({ length: count }, () => run?.join())) {
-        const opening = this.#openFor(range, next, awaitRun);
+    const openBatch = (count: number) => {
+      const [batch, startedAt] = [count > 1 ? new Batch(clock) : undefined, clock.monotonic()];
+      for (const awaitBatch of Array.from({ length: count }, () => batch?.join())) {
+        const opening = this.#openFor(range, next, awaitBatch);
         // Ignore a failure of the read-ahead, which matters only if the reader gets this far.
         void opening
           .then(({ stored }) => {
@@ -248,7 +248,7 @@ export class SliceReader {
             return stored;
           })
           .catch(() => undefined)
-          .then(awaitRun);
+          .then(awaitBatch);
         opened.push([next++, opening]);
       }
     };
@@ -266,12 +266,12 @@ export class SliceReader {
   }
 
   /** Opens a slice. If the response to the client's own range has only the part that it needs, the client reads that. */
-  async #openFor(range: ByteRange, index: number, awaitRun: AwaitRun | undefined): Promise<OpenSlice> {
+  async #openFor(range: ByteRange, index: number, awaitBatch: AwaitBatch | undefined): Promise<OpenSlice> {
     const { requester } = this.#request;
     const slice = rangeOfSlice({ file: this.#file, index });
     const part = { start: Math.max(range.start, slice.start), end: Math.min(range.end, slice.end) };
     const own = this.#own;
-    if (!own?.contains(part) || own.contains(slice)) return this.#open(index, { awaitRun });
+    if (!own?.contains(part) || own.contains(slice)) return this.#open(index, { awaitBatch });
     await own.turnOf(part);
     if (!own.reaches(part)) return this.#open(index);
     const content = new StreamingBody(this.#context.deps);
@@ -299,7 +299,7 @@ export class SliceReader {
     return this.#fills.slicer.downloadOf(this.#request.requester, this.#file);
   }
 
-  async #open(index: number, { attempt = 1, isCounted, awaitRun }: Opening = {}): Promise<OpenSlice> {
+  async #open(index: number, { attempt = 1, isCounted, awaitBatch }: Opening = {}): Promise<OpenSlice> {
     const resolved = this.#resolve(index);
     let held = await this.#load(resolved);
     const isUsable = (replica?: Replica) => replica && this.#context.deps.index.isTrusted(replica);
@@ -324,11 +324,11 @@ export class SliceReader {
       stored: held && this.#context.stored(held),
       skipsPeers: this.#skipsPeers || !!held || isAlone,
       uncollapsed: uncollapsed || isAlone,
-      awaitRun,
+      awaitBatch,
     };
     const joined = this.#fills.join(request);
-    // Leave the run if another reader has begun the fill. The two runs would wait for each other.
-    if (!joined.leader) void awaitRun?.();
+    // Leave the batch if another reader has begun the fill. The two batches would wait for each other.
+    if (!joined.leader) void awaitBatch?.();
     // Finish the slice even if the client leaves. Players reconnect all the time, and would fetch it again.
     if (this.#client && !PURPOSES[purpose].isBulk) joined.fill.waiters.retain();
     const { fill, leader } = this.#client ? await this.#fills.share(request, joined) : joined;

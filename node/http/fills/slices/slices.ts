@@ -4,6 +4,7 @@ import type { Piece } from '../../../../protocol/core/ports/extents.ts';
 import { isParticular, type PurgeFence } from '../../../../protocol/core/replica.ts';
 import {
   HEAD_BYTES,
+  isSameVersion,
   SLICE_BYTES,
   type SlicedFile,
   STORED_HEAD_BYTES,
@@ -14,8 +15,10 @@ import type { Resolved } from '../../admission/request.ts';
 import type { Cache } from '../../cache/cache.ts';
 import type { EdgeContext } from '../../cache/context.ts';
 import type { BodySource, Reply } from '../../cache/reply.ts';
+import type { StoredResponse } from '../../cache/stored-response.ts';
 import { failureReply, isRecoverable } from '../../delivery/errors.ts';
 import type { BegunFile } from '../../messages/messages.ts';
+import { during } from '../../messages/stopwatch.ts';
 import { BodyChecksum } from '../../origins/body-checksum.ts';
 import { type BodyOffer, BodyReader, type Sources } from '../../origins/body-reader.ts';
 import { isVersion } from '../../origins/ranges.ts';
@@ -24,11 +27,13 @@ import { type Fields, firstOf } from '../../semantics/fields.ts';
 import { type ByteRange, rangeIn } from '../../semantics/ranges.ts';
 import { rangesToSend } from '../../semantics/requested-ranges.ts';
 import { originAsSource } from '../continued-reply.ts';
+import type { SharedRequest } from '../fill.ts';
 import { fillFor } from '../fill-request.ts';
 import type { Fills } from '../fills.ts';
 import { sharedRequest, withoutUnkeyed } from '../requests.ts';
 import { growingSizeOf } from '../url-records.ts';
 import { checkedRanges } from './checked-ranges.ts';
+import { JoinedRanges, RECENT_MS } from './joined-ranges.ts';
 import { SliceReader } from './slice-reader.ts';
 
 // Large files are cached in slices, as with the `slice` module of nginx, so that a seek in a video does not fetch all
@@ -40,7 +45,7 @@ import { SliceReader } from './slice-reader.ts';
 // (`slicer.ts`).
 //
 // - Versions never mix. The key of a slice names its version, and the origin gets If-Range with each request for one.
-// - Only the head is revalidated. A slice lives as long as its head.
+// - Only the head is revalidated, also for a client that may join ranges (`joined-ranges.ts`). A slice lives as long as its head.
 // - If the origin answers with another version, the head is dropped. A request that has got no byte yet starts again.
 // - Slices are fetched without personal headers. A personal request that lacks some is passed on, unless it may cross.
 // - If a slice fails after the first byte, the rest is requested in one piece (`origins/body-reader.ts`).
@@ -49,8 +54,6 @@ import { SliceReader } from './slice-reader.ts';
 const HUGE_BYTES = 16 * SLICE_BYTES;
 /** Size up to which a read of such a file does not by itself justify fetching a slice, bytes. */
 const SMALL_BYTES = SLICE_BYTES / 4;
-/** Time for which a head is taken to be current, demand ms. Its slices may still be on their way to another PoP. */
-const RECENT_MS = 10_000;
 
 /** The path of a miss, as far as slices need it. */
 export interface SliceMisses {
@@ -64,12 +67,14 @@ export class Slices {
   readonly #cache: Cache;
   readonly #fills: Fills;
   readonly #misses: SliceMisses;
+  readonly #joinedRanges: JoinedRanges;
 
   constructor(context: EdgeContext, cache: Cache, fills: Fills, misses: SliceMisses) {
     this.#context = context;
     this.#cache = cache;
     this.#fills = fills;
     this.#misses = misses;
+    this.#joinedRanges = new JoinedRanges((slice) => context.deps.index.has(slice));
   }
 
   /** Turns the reply with the head of a file into that with the file. Returns any other reply as it is. */
@@ -128,6 +133,8 @@ export class Slices {
       await context.deps.index.drop(resolved.key16, source.stored.replica.variant);
       return undefined;
     }
+    if (mayFetch && source.stored && (await this.#hasChanged(exchange, source.stored, file)))
+      return undefined;
     const checked = (range: ByteRange) => checkedRanges(range, !request.range);
     if (request.lane === 'personal' && mayFetch && !slicer.downloadOf(permit, file)) {
       const isLacking = (await reader.firstLacking(wanted.flatMap(checked))) !== undefined;
@@ -231,6 +238,30 @@ export class Slices {
     };
   }
 
+  /** Confirms a file if its client may join ranges. A failure of the origin shows nothing, and brings no other version. */
+  async #hasChanged(exchange: Exchange, head: StoredResponse, file: SlicedFile): Promise<boolean> {
+    const { demand, fetchTimes } = this.#context.deps;
+    const { resolved, permit } = exchange;
+    if (!this.#joinedRanges.needsConfirmation(exchange, head, demand.now())) return false;
+    if (fetchTimes.isFailing(resolved.site.id)) return false;
+    const request = fillFor('renewal', this.#requestFor(exchange, head.fields, file), { stored: head });
+    const { fill, leader } = this.#fills.join(request);
+    const outcome = await during(permit.stopwatch, 'origin', fill.outcome);
+    if (outcome.kind === 'streaming') return !outcome.file || !isSameVersion(outcome.file, file);
+    if (outcome.kind !== 'uncacheable') return false;
+    const { response } = outcome;
+    if (leader) response.body.destroy();
+    const isOther = rangeIn(response) !== undefined && !isVersion(response, file);
+    if (isOther) this.#fills.slicer.retire(file, resolved);
+    return isOther;
+  }
+
+  /** Returns the request with which the slices of a file are fetched for a client. */
+  #requestFor(exchange: Exchange, fields: Fields, file: SlicedFile): SharedRequest {
+    const outgoing = sharedRequest(this.#context, exchange);
+    return isParticular(file.variant) ? outgoing : withoutUnkeyed(outgoing, fields);
+  }
+
   #isGrowing({ resolved }: Exchange): boolean {
     return (
       growingSizeOf(this.#fills.records.get(resolved.key16), this.#context.deps.clock.monotonic()) !==
@@ -274,8 +305,6 @@ export class Slices {
   ): SliceReader {
     const { demand, observeSlice } = this.#context.deps;
     const { request, client, permit, child } = exchange;
-    const outgoing = sharedRequest(this.#context, exchange);
-    const isOwn = isParticular(file.variant);
     const used = ({ key, key16, site, signed, hasQuery }: Resolved, size: number) =>
       observeSlice?.({
         key,
@@ -290,8 +319,13 @@ export class Slices {
         query: hasQuery,
         shareable: head.source.isReusable === true && !request.hasAuthorization && !signed,
       });
-    const wanted = isOwn ? outgoing : withoutUnkeyed(outgoing, head.fields);
-    const reading = fillFor(request.range ? 'client' : 'download', wanted, { skipsPeers: isOwn });
+    const reading = fillFor(
+      request.range ? 'client' : 'download',
+      this.#requestFor(exchange, head.fields, file),
+      {
+        skipsPeers: isParticular(file.variant),
+      },
+    );
     return new SliceReader(this.#context, this.#fills, file, reading, {
       begunAt,
       head: { fields: head.fields, replica: head.source.stored?.replica },
