@@ -160,6 +160,7 @@ export function createEdge(
   const originFailed = (site: SiteId) => parents.times.tell(site);
   edge.children = serveChildren({
     ...edge.forChildren,
+    random: world.random,
     streams,
     transfers: pop.transfers,
     sites,

@@ -209,7 +209,7 @@ export class Edge {
   }
 
   /** The parts of an edge that make it a parent. */
-  get forChildren(): Pick<ChildrenDeps, 'context' | 'quotas' | 'replyToChild' | 'replaced'> {
+  get forChildren(): Pick<ChildrenDeps, 'context' | 'fills' | 'quotas' | 'replyToChild' | 'replaced'> {
     return {
       ...this.core,
       replyToChild: (exchange) => replyToChild(this.#parts, exchange),

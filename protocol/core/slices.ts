@@ -6,6 +6,7 @@ import type { Replica } from './replica.ts';
 export const SLICE_BYTES = 1 << 20;
 /** Bytes of a file that its head contains. They reach a client without waiting for a slice. */
 export const HEAD_BYTES = 32 * 1024;
+export const HEAD_RANGE = { start: 0, end: HEAD_BYTES } as const;
 /** Size of a stored head, bytes. It ends with a SHA-256 hash of the version. */
 export const STORED_HEAD_BYTES = HEAD_BYTES + 32;
 
@@ -59,9 +60,12 @@ type Head = Pick<Replica, 'key' | 'variant' | 'status' | 'headers'>;
 /** No client can request such a key, because request targets have no fragment. */
 const SLICE_KEY = /^([^#]+)#(\d{1,9})\.(\d{1,15})\.([\w-]+)$/;
 const VERSION = /^([ -~]+)\n([\w-]+)\n(.*)$/s;
-const HEAD_RANGE = new RegExp(`^bytes 0-${HEAD_BYTES - 1}/(\\d{1,15})$`);
+const HEAD_CONTENT_RANGE = new RegExp(`^bytes 0-${HEAD_BYTES - 1}/(\\d{1,15})$`);
 
 export const sliceCount = ({ size }: Pick<SlicedFile, 'size'>): number => Math.ceil(size / SLICE_BYTES);
+
+/** Returns the number of the slice with a byte. */
+export const indexAt = (offset: number): number => Math.floor(offset / SLICE_BYTES);
 
 /** Returns the position of a slice in its file. `end` is exclusive. The first slice starts after the head. */
 export const rangeOfSlice = ({ file, index }: Slice): { readonly start: number; readonly end: number } => ({
@@ -108,7 +112,7 @@ export function shortKey(key: string): string {
 export function fileOfHead({ key, variant, status, headers }: Head): SlicedFile | undefined {
   if (status !== HEAD_STATUS) return undefined;
   const field = (name: string) => headers.find(([each]) => each === name)?.[1];
-  const size = Number(HEAD_RANGE.exec(field('content-range') ?? '')?.[1]);
+  const size = Number(HEAD_CONTENT_RANGE.exec(field('content-range') ?? '')?.[1]);
   const validator = field('etag') ?? field('last-modified') ?? '';
   const file = { key, size, validator, coding: field('content-encoding') ?? 'identity', variant };
   return sliceOf(sliceKey({ file, index: 0 }))?.file;

@@ -2,10 +2,10 @@ import { BoundedMap } from '../core/bounded-map.ts';
 import type { PopId } from '../core/ids.ts';
 
 /**
- * The work that a PoP does for others: offering stored responses, fetching as their parent, sending large bodies,
- * and forwarding slices that it is receiving. `claims` is no longer used, but programs may know the name.
+ * The work that a PoP does for others: offering stored responses, fetching as their parent, and sending large
+ * bodies.
  */
-export const PEER_SERVICES = ['offers', 'fetches', 'transfers', 'relays', 'claims'] as const;
+export const PEER_SERVICES = ['offers', 'fetches', 'transfers'] as const;
 export type PeerService = (typeof PEER_SERVICES)[number];
 
 /** Consecutive failures after which a peer is skipped. */

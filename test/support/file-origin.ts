@@ -21,6 +21,10 @@ export class FileOrigin {
   isStreaming = false;
   /** The offset at which such a body falls silent. */
   stallsAt = Number.POSITIVE_INFINITY;
+  /** The offset at which the next such body is cut. */
+  breaksAt = Number.POSITIVE_INFINITY;
+  /** Length to which it shortens a range. */
+  rangeMax = Number.POSITIVE_INFINITY;
   /** A promise that it returns delays the response. */
   onRequest: () => unknown = () => undefined;
   /** May return the status and headers with which a request is refused. */
@@ -52,7 +56,8 @@ export class FileOrigin {
     const isCurrent = [undefined, fields.etag, fields['last-modified']].includes(field('if-range'));
     const [range, first, last] = (isCurrent && /^bytes=(\d*)-(\d*)$/.exec(field('range') ?? '')) || [];
     const start = first === '' ? Math.max(0, body.length - Number(last)) : Number(first ?? 0);
-    const end = first && last ? Math.min(body.length, Number(last) + 1) : body.length;
+    const asked = first && last ? Math.min(body.length, Number(last) + 1) : body.length;
+    const end = range ? Math.min(asked, start + this.rangeMax) : asked;
     if (range && start >= end) return void send(416, { 'content-range': `bytes */${body.length}` }).end();
     const place = range && { 'content-range': `bytes ${start}-${end - 1}/${body.length}` };
     send(range ? 206 : 200, { ...place, 'content-length': end - start });
@@ -62,6 +67,10 @@ export class FileOrigin {
     if (!this.isStreaming) return void response.end(body.subarray(start, end));
     while (sent.end < end && !response.destroyed) {
       if (sent.end >= this.stallsAt) return;
+      if (sent.end >= this.breaksAt) {
+        this.breaksAt = Number.POSITIVE_INFINITY;
+        return void response.socket?.end();
+      }
       const piece = body.subarray(sent.end, Math.min(end, sent.end + PIECE_BYTES));
       sent.end += piece.length;
       await new Promise((written) => response.write(piece, written));

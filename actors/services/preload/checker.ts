@@ -157,12 +157,12 @@ export class PreloadChecker {
   }
 
   /** Answers a PoP that has left a file to this one. */
-  async serve(index: number): Promise<FileReply> {
+  async serve(index: number, readsAlong: boolean): Promise<FileReply> {
     const site = this.#site;
     if (!site || index >= this.#preload.files) return { kind: 'declined' };
     const file = await this.#list.file(index);
     if (!file || !this.#deps.others.isInformed(site)) return { kind: 'pending' };
-    return this.#downloads.serve({ ...file, site, isLeading: index < PAGE_FILES }, index);
+    return this.#downloads.serve({ ...file, site, isLeading: index < PAGE_FILES }, index, readsAlong);
   }
 
   /** Withdraws the proof of the pages that these purges may match, and checks them again. */

@@ -46,7 +46,7 @@ export interface Downloads {
     fetchers: () => readonly PopId[],
   ): Promise<PreloadOutcome>;
   /** Gets a file for another PoP. */
-  serve(file: FileOfSite, index: number): Promise<FileReply>;
+  serve(file: FileOfSite, index: number, readsAlong: boolean): Promise<FileReply>;
   /** Lets the origin be asked again for all files, because it may have changed. */
   forgetFailures(): void;
 }

@@ -4,6 +4,7 @@ import type { PopId } from '../../../protocol/core/ids.ts';
 import type { IssuedPurge } from '../../../protocol/purge/invalidation/purge.ts';
 import {
   type FileReply,
+  type FileRequest,
   type Place,
   PRELOAD_FILE_PROTOCOL,
   PRELOAD_PAGE_PROTOCOL,
@@ -199,13 +200,13 @@ class Preloads implements Behavior<Message> {
   }
 
   /** Answers a peer that has left a file to this PoP. */
-  async file(from: PopId, place: Place): Promise<FileReply> {
+  async file(from: PopId, place: FileRequest): Promise<FileReply> {
     const entry = this.#entryFor(from, place);
     // Let the peer wait until its revision has arrived here. An earlier revision would reply with failures that the
     // operator has just mended.
     if ((entry?.preload.revision ?? 0) < place.revision && this.#deps.audience.allows(place.site, from))
       return { kind: 'pending' };
-    return (await entry?.checker?.serve(place.index)) ?? { kind: 'declined' };
+    return (await entry?.checker?.serve(place.index, place.readsAlong ?? false)) ?? { kind: 'declined' };
   }
 
   #all(): Preload[] {

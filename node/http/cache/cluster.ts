@@ -63,6 +63,8 @@ export interface PeerFill {
   readonly timeoutMs: number;
   /** Whether a connected PoP is known to store a resource. */
   isHeld?(key16: Key16, announcedSize?: number): boolean;
+  /** Returns the connected PoPs that are known to store a resource. */
+  holdersOf?(key16: Key16): readonly PopId[];
   /** Returns `uncacheable` if another PoP has just requested the resource, and could not store the response. */
   fill(
     resource: Pick<Resolved, 'key' | 'key16' | 'site'>,
@@ -80,8 +82,10 @@ export interface PeerFill {
       readonly holdingParent?: PopId | undefined;
       /** Whether that way spares the origin as a peer would, so that only speed decides between them. */
       readonly endsAtParent?: boolean | undefined;
-      /** Set if parents should fetch what no PoP stores, with these headers for the origin. */
+      /** Set if parents should revalidate the response, with these headers for the origin. */
       readonly onBehalf?: { readonly parents: readonly PopId[]; readonly headers: Fields } | undefined;
+      /** Set if `holdingParent` could send a long run of slices: the last of them. */
+      readonly lastOfRun?: Key16 | undefined;
       /** See `Pull.isBulk`. */
       readonly isBulk?: boolean;
       /** See `Pull.firstByteOf`. */
@@ -115,6 +119,8 @@ export interface FromParent {
   readonly sources: readonly NamedPop[];
   /** See `ParentHead.sharedForMs`. */
   readonly sharedForMs: number | undefined;
+  /** Returns the list of relays in which the body is at present. */
+  list(): number | undefined;
 }
 
 /** The way of one fill to the origin, through the cache of another PoP. */
@@ -139,6 +145,8 @@ export interface ParentRoute {
 export interface LeavingRequest {
   readonly lane: 'anonymous';
   readonly purpose?: string;
+  /** See `FillDetails.parent`. */
+  readonly parent?: PopId | undefined;
   readonly resolved: Resolved;
   readonly headers: Fields;
 }

@@ -1,11 +1,13 @@
 import type { BlobHash } from '../../../protocol/core/ids.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Extent, Piece } from '../../../protocol/core/ports/extents.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
 import type { SlicedFile } from '../../../protocol/core/slices.ts';
 import type { Body } from '../formats/text.ts';
 import type { OwnResponse } from '../messages/messages.ts';
 import type { Tunnel } from '../messages/origin-call.ts';
 import type { Fields } from '../semantics/fields.ts';
+import type { ByteRange } from '../semantics/ranges.ts';
 import type { ProxiedStream } from './proxied-streams.ts';
 import type { Source } from './source.ts';
 
@@ -27,6 +29,8 @@ export interface Reply {
   readonly personal?: Fields | undefined;
   /** Set if the resource is a sliced file. Until `Slices` has completed the reply, the body is only its head. */
   readonly file?: SlicedFile | undefined;
+  /** Set for a completed reply with a `file`; see `SliceReader.stored`. */
+  readonly slices?: (range: ByteRange) => AsyncIterable<[index: number, slice: Replica | Uint8Array]>;
   /** The connection that takes over after the head. */
   readonly tunnel?: Tunnel & ProxiedStream;
   /** Called if nothing could be sent, with the failure of the body, if any. Returns what to send instead. */

@@ -4,13 +4,7 @@ import type { Key16, PopId, ResourceKey } from '../../../protocol/core/ids.ts';
 import { tagOf } from '../../../protocol/core/ports/entries.ts';
 import type { Peers } from '../../../protocol/core/ports/peers.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
-import {
-  fileKeyOf,
-  isSizeOfHead,
-  SLICE_BYTES,
-  type SlicedFile,
-  sliceOf,
-} from '../../../protocol/core/slices.ts';
+import { isSizeOfHead, SLICE_BYTES, type SlicedFile, sliceOf } from '../../../protocol/core/slices.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { Location } from '../../../protocol/placement/location.ts';
 import { type FetchSource, sourceOfMiss } from '../../../protocol/placement/miss-cost.ts';
@@ -73,13 +67,12 @@ export class PeerSources implements PeerFill {
     const isRefresh = options.use === 'younger';
     // Refresh without peers: their replica would replace the trusted one, and need the origin's check anyway.
     if (isRefresh && site.verify === 'origin') return undefined;
-    const file = fileKeyOf(key);
     const silent = new Set<PopId>();
     const miss: Miss = {
       key,
       site,
       options,
-      request: { key16, file, ...options, silent: (pop) => void silent.add(pop) },
+      request: { key16, ...options, silent: (pop) => void silent.add(pop) },
       origin: options.otherwise ?? fetchTimes.origin(site.id, site.originPrice),
       prefersPeers: !options.endsAtParent && (site.shield === 'home' || options.use !== 'if-faster'),
       reachable: () => allowed.filter((pop) => !silent.has(pop)),
@@ -91,9 +84,13 @@ export class PeerSources implements PeerFill {
   }
 
   isHeld(key16: Key16, announcedSize?: number): boolean {
-    const { replicas, peers } = this.#deps;
-    if (announcedSize !== undefined && replicas.sizeAtHolders(key16) !== announcedSize) return false;
-    return replicas.holders(key16, peers.connected()).length > 0;
+    if (announcedSize !== undefined && this.#deps.replicas.sizeAtHolders(key16) !== announcedSize)
+      return false;
+    return this.holdersOf(key16).length > 0;
+  }
+
+  holdersOf(key16: Key16): readonly PopId[] {
+    return this.#deps.replicas.holders(key16, this.#deps.peers.connected());
   }
 
   async #whole(miss: Miss): Filled {
@@ -146,7 +143,19 @@ export class PeerSources implements PeerFill {
     const kept = owners.length > 0 && (await this.#fromLocation(miss, owners, SLICE_BYTES));
     if (kept) return kept;
     const holders = this.#deps.replicas.holders(miss.request.key16, miss.reachable());
-    return (await this.#fromFaster(miss, holders, SLICE_BYTES, file.size)) ?? this.#onBehalf(miss);
+    return this.#fromFaster(miss, this.#betterThanRun(miss, holders), SLICE_BYTES, file.size);
+  }
+
+  /** A run from the parent is relayed among all that want it. A holder is better only if it is nearer, and has the end too. */
+  #betterThanRun(
+    { options: { lastOfRun, holdingParent } }: Miss,
+    holders: readonly PopId[],
+  ): readonly PopId[] {
+    const { replicas, fetchTimes } = this.#deps;
+    if (!lastOfRun || !holdingParent) return holders;
+    const isNearer = (pop: PopId) =>
+      fetchTimes.peer(pop).roundTripMs < fetchTimes.peer(holdingParent).roundTripMs;
+    return replicas.holders(lastOfRun, holders.filter(isNearer));
   }
 
   #beatsOrigin(pop: PopId, { origin }: Miss, size: number): boolean {
@@ -172,7 +181,7 @@ export class PeerSources implements PeerFill {
     });
   }
 
-  /** Lets a parent fetch a slice or revalidate a response, and pulls the result. */
+  /** Lets a parent revalidate a response, and pulls the result. */
   async #onBehalf({ key, site, options, request, reachable }: Miss): Filled {
     if (!options.onBehalf) return undefined;
     const parents = options.onBehalf.parents.filter((pop) => reachable().includes(pop));

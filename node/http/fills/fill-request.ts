@@ -65,12 +65,8 @@ export function mayUseParent(request: FillRequest): request is FillRequest & Ano
   if (purpose === 'published' && resolved.hasQuery) return false;
   // Use no parent for a tag. It is resolved with HEAD, and only its manifest is then requested, by hash.
   if (purpose !== 'refresh' && isRegistryManifest(resolved) && !namedHashOf(resolved.key)) return false;
-  return purpose !== 'release' && purpose !== 'resolution';
+  return purpose === 'release' ? request.parent !== undefined : purpose !== 'resolution';
 }
-
-/** Whether a parent stores the response first. PoPs that pull the same slices relay them, which spares its uplink. */
-export const isPulledFromParent = ({ purpose, resolved, replication }: FillRequest): boolean =>
-  purpose === 'refresh' || (replication !== undefined && sliceOf(resolved.key) !== undefined);
 
 /** Whether Presage sends a request on its own. An audit does so even if it needs the headers of a client. */
 export const isOwnRequest = ({ isBackground, purpose }: FillRequest): boolean =>

@@ -29,6 +29,7 @@ import type { RequestLines } from '../semantics/vary.ts';
 import type { Lock } from './lock.ts';
 import type { Purpose } from './purposes.ts';
 import type { AwaitBatch } from './slices/batches.ts';
+import type { Download } from './slices/download.ts';
 import type { StreamingBody } from './streaming-body.ts';
 import type { Waiters } from './waiters.ts';
 
@@ -76,6 +77,8 @@ export class Fill {
   readonly pace: Pace | undefined;
   /** Resolves when clients should get the stale response; see `OriginRequest.onLate`. */
   readonly late = Promise.withResolvers<void>();
+  /** The response from which its slice is cut. */
+  download: Download | undefined;
   readonly #awaited = Promise.withResolvers<void>();
   readonly #joinable: FillParts['joinable'];
   /** The names under which requests can find it. */
@@ -290,6 +293,12 @@ export interface FillDetails {
   /** A response with the only body that may be stored, and the value of `CLEARED_FIELD` for it. */
   readonly model?: Pick<StoredResponse, 'status' | 'file' | 'bodyId'>;
   readonly clearance?: string | undefined;
+  /** The offset up to which the reader of a slice is expected to go on; see `slices/runs.ts`. */
+  readonly wantedUntil?: number | undefined;
+  /** Set if a relay reads the slice for another PoP in this list. It is then only cut from an open response. */
+  readonly list?: number | undefined;
+  /** The only PoP that is asked in place of the origin: the fetcher of a preload. */
+  readonly parent?: PopId | undefined;
   /** Set for a slice that is stored together with others. */
   readonly awaitBatch?: AwaitBatch | undefined;
   /** Delays the storing of a response from the origin. Until then, clients get the previous one while it is fresh. */

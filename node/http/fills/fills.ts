@@ -130,6 +130,11 @@ export class Fills {
     await Promise.all(this.#of(key16).map(({ outcome }) => outcome));
   }
 
+  /** Waits until the fills in progress have stored their responses, or have failed. */
+  async settled(key16: Key16): Promise<void> {
+    await Promise.all(this.#of(key16).map(({ done }) => done));
+  }
+
   /** Returns the fill in progress that a request could share. */
   find(request: Named): Fill | undefined {
     const fill = this.#all.get(request.resolved.key16) && this.#running.get(this.nameOf(request));
@@ -203,7 +208,8 @@ export class Fills {
   }
 
   /** With the `lock` of an earlier fill, further requests find the new one only once its head has arrived. */
-  #start(request: FillRequest, lock?: Lock<Fill>): Fill {
+  #start(wanted: FillRequest, lock?: Lock<Fill>): Fill {
+    const request = this.slicer.twins.find(wanted.resolved) ? { ...wanted, isSliced: true } : wanted;
     const fill = this.#begin(request, {
       ticket: ticketFor(this.#context, request.resolved),
       lock,
@@ -340,7 +346,19 @@ export class Fills {
       const { sent = request } = obtained;
       const late = fill.phase === 'late' && obtained.kind === 'fetched' && obtained.fetched;
       if (late && request.stored && (await isSuperseded(this.#context, request.stored, late))) fill.outdate();
-      return await this.#evaluator.validate(fill, sent, await this.removed.inPlaceOf(obtained, fill, sent));
+      const outcome = await this.#evaluator.validate(
+        fill,
+        sent,
+        await this.removed.inPlaceOf(obtained, fill, sent),
+      );
+      const head =
+        outcome.kind === 'stored'
+          ? this.#context.stored(outcome.replica)
+          : outcome.kind === 'streaming'
+            ? outcome
+            : undefined;
+      if (head?.file) this.slicer.twins.consider(request.resolved, head.file, head.headers, fill);
+      return outcome;
     } catch (error) {
       const byParent = coded(error).data.discarded as Discarded | undefined;
       if (!byParent) throw error;

@@ -1,8 +1,9 @@
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
+import { key16Of } from '../../../protocol/core/ids.ts';
 import { isFailure } from '../../../protocol/core/origin-statuses.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { arrived, type Replica } from '../../../protocol/core/replica.ts';
-import { sliceOf } from '../../../protocol/core/slices.ts';
+import { sliceKey, sliceOf } from '../../../protocol/core/slices.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { HedgedPull, ParentRoute, PeerFill, PeerUse } from '../cache/cluster.ts';
@@ -20,14 +21,7 @@ import type { Auditor } from './auditor.ts';
 import { turnOf } from './background-turn.ts';
 import { isShareablePart } from './continued-reply.ts';
 import type { Fill, FillOutcome, FillRequest } from './fill.ts';
-import {
-  extentOf,
-  isOwnRequest,
-  isPulledFromParent,
-  lacksCredentials,
-  mayUseParent,
-  peerUseOf,
-} from './fill-request.ts';
+import { extentOf, isOwnRequest, lacksCredentials, mayUseParent, peerUseOf } from './fill-request.ts';
 import { hedged } from './hedged-pull.ts';
 import type { FetchedManifest, Manifests } from './manifests.ts';
 import { fetchDirectly, isBeforeMove, keyed, ticketFor } from './origin-fetch.ts';
@@ -36,6 +30,7 @@ import { PURPOSES } from './purposes.ts';
 import { likeClientsOf } from './requests.ts';
 import { isRevalidable, withProof } from './revalidations.ts';
 import { carriesSession, renewsSession } from './sessions.ts';
+import { lastOfRun } from './slices/runs.ts';
 import type { Slicer } from './slices/slicer.ts';
 
 // The source of a fill. The PoPs form a tiered cache: a peer is often nearer than the origin, and saves it egress.
@@ -105,7 +100,7 @@ export class Upstream {
       },
     };
     const slice = sliceOf(request.resolved.key);
-    const use = slice && this.#parts.slicer.downloadWith(slice, request) ? undefined : peerUseOf(request);
+    const use = slice && this.#parts.slicer.downloads.brings(slice, request) ? undefined : peerUseOf(request);
     const answer =
       use && cluster?.hasPeers() ? await this.#askPeers(cluster.peers, fill, request, use, hooks) : undefined;
     if (answer === 'uncacheable' && request.isBackground) throw new PresageError('CONTENT_UNCACHEABLE');
@@ -292,7 +287,6 @@ export class Upstream {
     const conditions = stored && !slice ? revalidationFields(stored.headers) : [];
     // Revalidate directly: it costs the origin no body, and a parent's 304 would leave no trace in the provenance.
     // A PoP that cannot reach the origin asks its parent for the whole response instead.
-    // A slice still streams from the parent after a failed pull, because the parent may only be busy.
     const send = (fields: Fields) => {
       if (fill.result)
         return Promise.reject(new PresageError('CONTENT_MISSING', 'a peer has delivered first'));
@@ -367,6 +361,8 @@ export class Upstream {
 
   /** Sends the request of a client at once, and any other in its turn. */
   #send(request: FillRequest, fields: Fields, fill: Fill, method?: 'GET' | 'HEAD'): Promise<Fetched> {
+    if (request.parent)
+      return Promise.reject(new PresageError('CONTENT_MISSING', 'the fetcher has not sent the slice'));
     const turn = turnOf(request);
     const send = () => this.#sendNow(request, fields, fill, method);
     if (!turn) return send();
@@ -421,11 +417,10 @@ export class Upstream {
     const { pace, awaited } = fill;
     const route = fill.route();
     const { purpose, resolved, source, younger, headers, lines } = request;
-    const parents = younger?.source
-      ? [younger.source]
-      : isPulledFromParent(request)
-        ? route?.pops
-        : undefined;
+    const parents = younger?.source ? [younger.source] : purpose === 'refresh' ? route?.pops : undefined;
+    const slice = sliceOf(resolved.key);
+    const last =
+      slice && request.wantedUntil && route?.fetch && sliceKey(lastOfRun(slice, request.wantedUntil));
     const controller = new AbortController();
     const { signal } = fill.waiters;
     signal.addEventListener('abort', () => controller.abort(signal.reason));
@@ -442,11 +437,12 @@ export class Upstream {
         awaited,
         signal: controller.signal,
         use,
-        isBulk: PURPOSES[purpose].isBulk && sliceOf(resolved.key) !== undefined,
+        isBulk: PURPOSES[purpose].isBulk && slice !== undefined,
+        lastOfRun: last ? key16Of(last, resolved.site.secret) : undefined,
         otherwise: route?.source,
         holdingParent: route?.isHeld ? route.pops[0] : undefined,
         // Copies that can wait come from the nearest holder, which spares the parent's uplink.
-        endsAtParent: route?.isHeld && !PURPOSES[purpose].isBulk && !isPulledFromParent(request),
+        endsAtParent: route?.isHeld && !PURPOSES[purpose].isBulk && purpose !== 'refresh',
         onBehalf: parents && { parents, headers },
         firstByteOf: (size) => parseRanges(lines('range')[0] ?? '', size)?.[0]?.start,
         beforeStore: request.awaitBatch,

@@ -7,8 +7,8 @@ import type { OriginHead } from '../origins/origin.ts';
 
 /** Statuses that tell what has become of a resource. Others concern one request, or the state of the origin. */
 const CONCLUSIVE = new Set([200, 204, 301, 302, 303, 307, 308, 401, 402, 403, 404, 410, 451]);
-/** A soft purge of one URL. */
-const SOFT = {
+/** A purge of one URL. It is soft unless `isReplaced` is set. */
+export const ONE_URL = {
   views: [],
   isReplaced: false,
   isCreated: false,
@@ -38,7 +38,7 @@ export async function withdrawExpired(
   if (!stored || !CONCLUSIVE.has(status) || stored.fresh(demand.now())) return;
   const { site, key, key16, variant } = stored.replica;
   const isAlone = stored.isParticular || isRefusal(stored.status);
-  if (!isAlone && cluster) void written?.([{ site, key, key16, ...SOFT }]);
+  if (!isAlone && cluster) void written?.([{ site, key, key16, ...ONE_URL }]);
   const held = (await index.load(key16)).filter((one) => one.variant !== successor?.variant);
   const common =
     stored.isParticular && isRefusal(status) && held.find((one) => one.variant === commonVariant(variant));

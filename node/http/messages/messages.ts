@@ -144,8 +144,9 @@ export interface BegunFile {
   /** Those of the whole file. */
   readonly fields: Fields;
   readonly isReusable: boolean;
-  /** That of the head. */
+  /** Those of the head. */
   readonly fence: PurgeFence;
+  readonly configHash: string | undefined;
   readonly sentBytes: number;
   /** The hashes of those bytes, if the client gets the whole file. */
   readonly sentParts: readonly ExtentDigest[];

@@ -4,6 +4,7 @@ import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { memoized } from '../../../protocol/core/memoized.ts';
 import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
 import { retryAfterMsOf } from './background.ts';
 import { discard } from './bodies.ts';
 import type { OriginResponse } from './origin.ts';
@@ -87,8 +88,9 @@ export class SliceTurns {
       if (isSerial) await Promise.all(earlier.map((other) => other.giveWay()));
       const fetched = await send();
       const { response } = fetched;
-      if (response.status === 206 && !response.body.whole && !response.body.destroyed)
-        response.body.once('close', end);
+      // A longer response goes on as a download, which is a competitor of its own.
+      const isSlice = response.status === 206 && (response.length ?? Number.POSITIVE_INFINITY) <= SLICE_BYTES;
+      if (isSlice && !response.body.whole && !response.body.destroyed) response.body.once('close', end);
       else end();
       if (isSerial || !isCrowded(response) || earlier.length + this.#competitorsOf(reader).length === 0)
         return fetched;

@@ -1,13 +1,20 @@
 import { createHash } from 'node:crypto';
+import { buffer } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { createBrotliDecompress, createUnzip } from 'node:zlib';
 import type { FileOfSite } from '../../../actors/services/preload/parts.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
-import { key16Of } from '../../../protocol/core/ids.ts';
+import { key16Of, type PopId } from '../../../protocol/core/ids.ts';
 import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
-import { HEAD_BYTES, type Slice, sliceCount, sliceKey } from '../../../protocol/core/slices.ts';
+import {
+  HEAD_BYTES,
+  type Slice,
+  type SlicedFile,
+  sliceCount,
+  sliceKey,
+} from '../../../protocol/core/slices.ts';
 import { algorithmOf } from '../../../protocol/replication/preload/preload.ts';
 import { failure, type PreloadFailure } from '../../../protocol/replication/preload/progress.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
@@ -20,6 +27,7 @@ import type { FillRequest, Pace, SharedRequest, Uncacheable } from '../fills/fil
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
 import { backgroundRequest, commonFields } from '../fills/requests.ts';
+import { contentOf } from '../fills/slices/proofs.ts';
 import { SliceReader } from '../fills/slices/slice-reader.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
@@ -50,6 +58,8 @@ export interface Fetching {
   readonly askPeers: boolean;
   /** The same for a head and its slices; see `downloader`. */
   readonly requester: Requester;
+  /** See `FillDetails.parent`. */
+  readonly parent?: PopId;
 }
 
 /** Returns a requester that owns its response, as a client does: it stays open for the slices until `signal` aborts. */
@@ -153,12 +163,9 @@ export class ListedFiles {
       : failure('unavailable', 'the response broke off, or was not stored');
   }
 
-  /** Fetches a slice. Throws if it cannot be stored. */
-  async fetchSlice(file: FileOfSite, slice: Slice, how: Fetching): Promise<Replica> {
-    const request = this.#fillFor(file, how);
-    const stored = await new SliceReader(this.#context, this.#fills, slice.file, request).store(slice.index);
-    if (!stored) throw new PresageError('CONTENT_MISSING', `slice ${slice.index} could not be stored`);
-    return stored;
+  /** Yields the slices of a file, and fetches those that are missing. Throws if one cannot be stored. */
+  fetchSlices(file: FileOfSite, sliced: SlicedFile, how: Fetching): AsyncIterable<Replica> {
+    return new SliceReader(this.#context, this.#fills, sliced, this.#fillFor(file, how)).copy(sliced.size);
   }
 
   /**
@@ -183,6 +190,18 @@ export class ListedFiles {
       if (error instanceof PresageError) throw error;
       return coded;
     });
+  }
+
+  /** Lets clients and twins rely on the hash that `hash` has returned for a sliced file. */
+  async recordProof(
+    site: FileOfSite['site'],
+    { file, replica }: StoredResponse,
+    slices: readonly Replica[],
+    hex: string,
+  ): Promise<void> {
+    if (file?.coding !== 'identity') return;
+    const start = await buffer(this.#context.read(replica, 0, HEAD_BYTES));
+    this.#fills.slicer.proofs.record(site.id, hex, file, [start, ...slices].map(contentOf));
   }
 
   /** Gives a new file the whole lifetime of its preset, if it is stored completely and has the hash of its index. */
@@ -253,7 +272,26 @@ export class ListedFiles {
     file: FileOfSite,
   ): Promise<{ headers: Fields; body: AsyncIterable<Uint8Array>; isReusable: boolean }> {
     const held = (await this.find(file))?.stored;
-    const request = fillFor('index', this.#requestFor(file), { source: 'plan' });
+    const done = new AbortController();
+    const request = fillFor(
+      'index',
+      { ...this.#requestFor(file), requester: downloader(done.signal) },
+      { source: 'plan' },
+    );
+    try {
+      return await this.#open(file, request, held, () => done.abort());
+    } catch (error) {
+      done.abort();
+      throw error;
+    }
+  }
+
+  async #open(
+    file: FileOfSite,
+    request: FillRequest,
+    held: StoredResponse | undefined,
+    leave: () => void,
+  ): ReturnType<ListedFiles['open']> {
     const { fill } = this.#fills.join({ ...request, stored: held?.status === 200 ? held : undefined });
     const outcome = await fill.outcome;
     if (outcome.kind === 'failed') throw outcome.error;
@@ -268,15 +306,26 @@ export class ListedFiles {
     if (!replica) throw new PresageError('ORIGIN_UNREACHABLE', 'the response broke off, or was not stored');
     const stored = this.#context.stored(replica, file.site);
     if (stored.status !== 200) throw unreadable(stored.status);
-    return {
-      headers: stored.headers,
-      body: wholeBody(this.#context, this.#fills, request, stored),
-      isReusable: stored.isReusable,
-    };
+    const [context, fills] = [this.#context, this.#fills];
+    async function* body(): AsyncGenerator<Uint8Array> {
+      try {
+        yield* wholeBody(context, fills, request, stored);
+      } finally {
+        leave();
+        // A file that is no index is left after its head. The rest will come from its fetcher.
+        const own = stored.file && fills.slicer.downloads.ownedBy(request.requester, stored.file);
+        if (own && !own.attendance) void own.giveWay();
+      }
+    }
+    return { headers: stored.headers, body: body(), isReusable: stored.isReusable };
   }
 
-  #fillFor(file: FileOfSite, { pace, askPeers, requester }: Fetching, stored?: StoredResponse): FillRequest {
-    const details = { stored, source: 'plan', replication: { pace }, skipsPeers: !askPeers } as const;
+  #fillFor(
+    file: FileOfSite,
+    { pace, askPeers, requester, parent }: Fetching,
+    stored?: StoredResponse,
+  ): FillRequest {
+    const details = { stored, source: 'plan', replication: { pace }, skipsPeers: !askPeers, parent } as const;
     return fillFor('release', { ...this.#requestFor(file), requester }, details);
   }
 

@@ -168,7 +168,7 @@ export class ReplicaFills {
     const { file } = stored;
     // Compare classes, because a plan rounds the size of a head up.
     if (file && sizeClassOf(bytes) > sizeClassOf(stored.replica.size))
-      await (await readerOf(file))?.copy(Math.min(bytes, file.size));
+      for await (const _ of (await readerOf(file))?.copy(Math.min(bytes, file.size)) ?? []);
     if (options.hash) await this.#deps.files.prove(site, options.hash, stored);
     prefetcher.fetched(outgoing.resolved, stored.replica, options.withParts);
     refresher.watch(stored, deps.demand.now());

@@ -2,6 +2,7 @@ import type { Downloads, FileOfSite } from '../../../actors/services/preload/par
 import type { PreloadFinding } from '../../../actors/services/preload/tables.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { key16Of, type PopId } from '../../../protocol/core/ids.ts';
+import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { rendezvous } from '../../../protocol/core/math/rendezvous.ts';
 import { atMost, sleep } from '../../../protocol/core/ports/waiting.ts';
 import { isShareable } from '../../../protocol/replication/messages.ts';
@@ -11,6 +12,9 @@ import { type FailureReason, failure } from '../../../protocol/replication/prelo
 import { isCanonicalKey } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
 import { FairQueue, type SlotClaim } from '../../platform/fair-queue.ts';
+import type { StoredResponse } from '../cache/stored-response.ts';
+import { streamsFromParents } from '../cluster/parents/eligibility.ts';
+import { placeOf } from '../semantics/named-content.ts';
 import type { PreloadParts } from './parts.ts';
 import { failed, type VerificationOutcome, VerifiedPreloads } from './verified-files.ts';
 
@@ -35,6 +39,12 @@ const STANDS_MS: Partial<Record<FailureReason, number>> = {
   'no-room': 600_000,
 };
 
+interface Fetch {
+  readonly outcome: Promise<VerificationOutcome>;
+  /** Resolves if the file is sliced, as soon as its head is stored. */
+  readonly head: Promise<StoredResponse>;
+}
+
 /** Returns a function that creates the downloads of a preload. All preloads take turns. */
 export function preloadDownloads(parts: PreloadParts): (preload: Preload, signal: AbortSignal) => Downloads {
   // A single preload gets half of the slots.
@@ -43,8 +53,9 @@ export function preloadDownloads(parts: PreloadParts): (preload: Preload, signal
 }
 
 /**
- * Lets each file leave the origin once: one PoP fetches it, and the others wait for that PoP and replicate from it.
- * Unlike a miss, they do not fall back to the origin when it is slow, and they also take over its failures.
+ * Lets each file leave the origin once: one PoP fetches or revalidates it, and the others replicate from that PoP. For a
+ * sliced file, it is their parent, so they read along through its relays. Unlike a miss, they do not fall back to the origin
+ * when it is slow, and they also take over its failures.
  */
 class PreloadDownloads implements Downloads {
   readonly #parts: PreloadParts;
@@ -53,7 +64,7 @@ class PreloadDownloads implements Downloads {
   readonly #files: VerifiedPreloads;
   readonly #turns: FairQueue;
   /** By position in the list. Times are monotonic ms. */
-  readonly #fetches = new Map<number, Promise<VerificationOutcome>>();
+  readonly #fetches = new Map<number, Fetch>();
   readonly #failures = new BoundedMap<number, { outcome: VerificationOutcome; until: number }>(FAILURES_MAX);
 
   constructor(parts: PreloadParts, preload: Preload, signal: AbortSignal, turns: FairQueue) {
@@ -90,32 +101,30 @@ class PreloadDownloads implements Downloads {
     if (refusal) return refusal;
     if (before) this.#files.remember(file, before);
     // Wait for a fetch on behalf of a peer, or the file would be read and hashed twice.
-    await this.#fetches.get(index);
+    await this.#fetches.get(index)?.outcome;
     const stored = await this.#files.inStore(file).catch(() => undefined);
     if (stored && stored.failure?.reason !== 'wrong-hash') return stored;
     // Do not go through one peer if the site has `verify`, which demands evidence that a single PoP cannot give.
-    if ((file.site.verify ?? 'none') !== 'none') return this.#fetch(file, index);
-    const key16 = key16Of(file.key, file.site.secret);
+    if ((file.site.verify ?? 'none') !== 'none') return this.#fetch(file, index).outcome;
+    const place = placeOf({ key: file.key, key16: key16Of(file.key, file.site.secret) });
     const tried = new Set<PopId>();
     for (;;) {
-      const [fetcher] = rendezvous(key16, fetchers()).filter((pop) => !tried.has(pop));
-      if (!fetcher || fetcher === this.#parts.self.pop) return this.#fetch(file, index);
+      const [fetcher] = rendezvous(place, fetchers()).filter((pop) => !tried.has(pop));
+      if (!fetcher || fetcher === this.#parts.self.pop) return this.#fetch(file, index).outcome;
       const outcome = await this.#through(fetcher, file, index);
       if (outcome) return outcome;
       tried.add(fetcher);
     }
   }
 
-  async serve(file: FileOfSite, index: number): Promise<FileReply> {
+  async serve(file: FileOfSite, index: number, readsAlong: boolean): Promise<FileReply> {
     if (this.#fetches.size >= FETCHES_MAX && !this.#fetches.has(index)) return { kind: 'pending' };
-    const outcome =
-      this.#refusalOf(file) ?? (await atMost(this.#parts.clock, REPLY_MS, this.#fetch(file, index)));
-    if (!outcome || this.#signal.aborted) return { kind: 'pending' };
-    const { stored, held, failure: why } = outcome;
-    if (stored && held && isShareable(stored.headers))
-      return { kind: 'held', variant: stored.replica.variant, size: held.size };
-    const isOwn = !why || why.reason === 'no-room' || why.reason === 'too-large';
-    return isOwn ? { kind: 'declined' } : { kind: 'failed', failure: why };
+    const refusal = this.#refusalOf(file);
+    if (refusal) return replyWith(refusal);
+    const { outcome, head } = this.#fetch(file, index);
+    const begun = readsAlong ? [head.then((stored) => ({ stored, failure: undefined }))] : [];
+    const first = await atMost(this.#parts.clock, REPLY_MS, Promise.race([outcome, ...begun]));
+    return first && !this.#signal.aborted ? replyWith(first) : { kind: 'pending' };
   }
 
   /** The list may come from a faulty PoP, or be older than the charter. */
@@ -135,8 +144,15 @@ class PreloadDownloads implements Downloads {
     const waitUntil = clock.monotonic() + MAX_WAIT_MS;
     for (let retries = 0; peers.connected().includes(fetcher) && clock.monotonic() < waitUntil; ) {
       signal.throwIfAborted();
+      const isFirstTry = retries === 0;
+      const readsAlong = isFirstTry && streamsFromParents(file.site);
       const reply = await streams
-        .call(fetcher, PRELOAD_FILE_PROTOCOL, { id, site, index, revision }, { deadlineMs: CALL_MS })
+        .call(
+          fetcher,
+          PRELOAD_FILE_PROTOCOL,
+          { id, site, index, revision, readsAlong },
+          { deadlineMs: CALL_MS },
+        )
         .catch(() => undefined);
       if (reply?.kind === 'declined') return undefined;
       if (reply?.kind === 'failed') return failed(reply.failure);
@@ -145,7 +161,7 @@ class PreloadDownloads implements Downloads {
         if (reply.size > kept.room.bytes && !(await this.#parts.files.find(file)))
           return failed(failure('no-room'));
         const outcome = await this.#files
-          .fromPeer(file, fetcher, reply.variant, retries === 0)
+          .fromPeer(file, fetcher, reply.variant, { isFirstTry, readsAlong })
           .catch(() => undefined);
         if (outcome && outcome.failure?.reason !== 'wrong-hash') return outcome;
       }
@@ -157,14 +173,21 @@ class PreloadDownloads implements Downloads {
   }
 
   /** Gets a file without asking another PoP to fetch it, once for all callers. */
-  #fetch(file: FileOfSite, index: number): Promise<VerificationOutcome> {
-    const running =
-      this.#fetches.get(index) ?? this.#fetchOnce(file, index).finally(() => this.#fetches.delete(index));
-    this.#fetches.set(index, running);
-    return running;
+  #fetch(file: FileOfSite, index: number): Fetch {
+    return getOrCreate(this.#fetches, index, () => {
+      const { promise: head, resolve } = Promise.withResolvers<StoredResponse>();
+      return {
+        head,
+        outcome: this.#fetchOnce(file, index, resolve).finally(() => this.#fetches.delete(index)),
+      };
+    });
   }
 
-  async #fetchOnce(file: FileOfSite, index: number): Promise<VerificationOutcome> {
+  async #fetchOnce(
+    file: FileOfSite,
+    index: number,
+    begun: (head: StoredResponse) => void,
+  ): Promise<VerificationOutcome> {
     const { clock } = this.#parts;
     if (this.#signal.aborted) return failed(failure('unavailable'));
     const known = this.#failures.get(index);
@@ -172,7 +195,7 @@ class PreloadDownloads implements Downloads {
       // A client may have brought the file in the meantime.
       return (await this.#files.inStore(file).catch(() => undefined)) ?? known.outcome;
     }
-    const outcome = await this.#files.fromAnywhere(file);
+    const outcome = await this.#files.fromAnywhere(file, begun);
     const standsMs = outcome.failure && (STANDS_MS[outcome.failure.reason] ?? Number.POSITIVE_INFINITY);
     if (standsMs) this.#failures.set(index, { outcome, until: clock.monotonic() + standsMs });
     return outcome;
@@ -181,4 +204,11 @@ class PreloadDownloads implements Downloads {
   forgetFailures(): void {
     this.#failures.clear();
   }
+}
+
+function replyWith({ stored, failure: why }: Pick<VerificationOutcome, 'stored' | 'failure'>): FileReply {
+  if (stored && isShareable(stored.headers))
+    return { kind: 'held', variant: stored.replica.variant, size: (stored.file ?? stored.replica).size };
+  const isOwn = !why || why.reason === 'no-room' || why.reason === 'too-large';
+  return isOwn ? { kind: 'declined' } : { kind: 'failed', failure: why };
 }

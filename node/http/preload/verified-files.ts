@@ -1,12 +1,11 @@
-import { hash } from 'node:crypto';
+import { hash as hashOf } from 'node:crypto';
 import type { FileOfSite } from '../../../actors/services/preload/parts.ts';
 import type { PreloadFinding } from '../../../actors/services/preload/tables.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import { key16Of, type PopId } from '../../../protocol/core/ids.ts';
-import { forEachOf } from '../../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
-import { type Slice, sliceKey } from '../../../protocol/core/slices.ts';
+import { type Slice, type SlicedFile, sliceKey } from '../../../protocol/core/slices.ts';
 import { type VariantId, variantHash, variantId } from '../../../protocol/replication/catalogue/versions.ts';
 import { nameOf, PAGE_FILES, type Preload } from '../../../protocol/replication/preload/preload.ts';
 import { failure, type PreloadFailure } from '../../../protocol/replication/preload/progress.ts';
@@ -14,9 +13,10 @@ import { type PreloadRenewal, renewalOf } from '../../../protocol/replication/pr
 import type { StoredResponse } from '../cache/stored-response.ts';
 import { isPlaylist } from '../prefetch/film.ts';
 import { downloader, type Fetching, failureOf, type Hashes, slicesOf } from '../prefetch/listed-files.ts';
+import { namedHashOf, requiredHashOf } from '../semantics/named-content.ts';
 import type { PreloadParts } from './parts.ts';
 
-/** Slices of one file that are fetched concurrently. */
+/** Slices of one file that are looked up or pulled concurrently. */
 const SLICES_MAX = 4;
 const HASHES_MAX = 4_096;
 
@@ -33,8 +33,14 @@ export const failed = (why: PreloadFailure): VerificationOutcome => ({
   failure: why,
 });
 
-/** Provides a slice that is not stored. Returns undefined if it cannot. */
-type GetSlice = (slice: Slice) => Promise<Replica | undefined>;
+/** Yields the slices of a file in order. Undefined stands for one that cannot be provided. */
+type Slices = (file: SlicedFile) => AsyncIterable<Replica | undefined>;
+
+/** A fetch for this PoP and for those that wait for it. */
+interface OwnFetching extends Fetching {
+  /** Called when the head of a sliced file is stored, and its slices begin to arrive. */
+  readonly begun?: (head: StoredResponse) => void;
+}
 
 /** Gets the files of one revision of a preload into the store, verifies them, and keeps them there. */
 export class VerifiedPreloads {
@@ -60,7 +66,7 @@ export class VerifiedPreloads {
   }
 
   /** Saves reading a file again whose replicas have not changed since an earlier check. */
-  remember({ hash: listed }: FileOfSite, { held }: PreloadFinding): void {
+  remember({ key, hash: listed = namedHashOf(key)?.hex }: FileOfSite, { held }: PreloadFinding): void {
     if (held) this.#hashes.set(held.contents, { sha256: held.sha256, listed: listed ?? held.sha256 });
   }
 
@@ -68,26 +74,26 @@ export class VerifiedPreloads {
   async inStore(file: FileOfSite): Promise<VerificationOutcome | undefined> {
     const stored = await this.#valid(file);
     return stored && !this.#isDue(file, stored, 'from')
-      ? this.#verify(file, stored, async () => undefined)
+      ? this.#verify(file, stored, () =>
+          inOrder(slicesOf(stored), (slice) => this.#parts.files.findSlice(file, slice)),
+        )
       : undefined;
   }
 
   /**
-   * Replicates a variant that `holder` has just verified, and never asks the origin. Returns undefined if that fails.
+   * Replicates a variant from the PoP that has fetched it, and never asks the origin. Returns undefined if that fails. With
+   * `readsAlong`, that PoP is the parent of the slices, which need not have arrived. Otherwise each is pulled by its hash.
    */
   async fromPeer(
     file: FileOfSite,
     holder: PopId,
     variant: string,
-    isFirstTry: boolean,
+    { isFirstTry, readsAlong }: { readonly isFirstTry: boolean; readonly readsAlong: boolean },
   ): Promise<VerificationOutcome | undefined> {
     const { files, store, peers, puller, pace } = this.#parts;
     // Use nearer holders only if no version is stored here, because they may have the one that is being replaced.
     const takesAny = isFirstTry && !(await files.find(file));
-    const pull = async (
-      key: FileOfSite['key'],
-      how: { variant: string } | { isBulk: true; file: FileOfSite['key'] },
-    ) => {
+    const pull = async (key: FileOfSite['key'], how: { variant: string } | { isBulk: true }) => {
       const key16 = key16Of(key, file.site.secret);
       const holders = new Set([
         holder,
@@ -98,28 +104,39 @@ export class VerifiedPreloads {
     await pull(file.key, { variant });
     const stored = await this.#valid(file);
     if (!stored || this.#isDue(file, stored, 'by')) return undefined;
-    return this.#verify(file, stored, (slice) => pull(sliceKey(slice), { isBulk: true, file: file.key }));
+    if (readsAlong)
+      return this.#downloading((how) => this.#complete(file, stored, { ...how, parent: holder }));
+    const pulled = async (slice: Slice) =>
+      (await files.findSlice(file, slice)) ?? pull(sliceKey(slice), { isBulk: true });
+    return this.#verify(file, stored, () => inOrder(slicesOf(stored), pulled));
   }
 
   /** Fetches a file as a miss would: from PoPs that are known to have it, or else from the origin. Never rejects. */
-  async fromAnywhere(file: FileOfSite): Promise<VerificationOutcome> {
-    const done = new AbortController();
+  async fromAnywhere(file: FileOfSite, begun: (head: StoredResponse) => void): Promise<VerificationOutcome> {
     try {
-      return await this.#fromAnywhere(file, {
-        pace: this.#parts.pace,
-        askPeers: true,
-        requester: downloader(done.signal),
-      });
+      return await this.#downloading((how) => this.#fromAnywhere(file, { ...how, begun }));
     } catch (error) {
       const { code, message } = coded(error);
       if (code === 'CONTENT_UNCACHEABLE') return failed(failure('uncacheable'));
       return failed(failure(code === 'STORE_FULL' ? 'no-room' : 'unavailable', message));
-    } finally {
-      done.abort();
     }
   }
 
-  async #fromAnywhere(file: FileOfSite, how: Fetching): Promise<VerificationOutcome> {
+  /** Runs a task whose responses are closed when it ends, or when the preload is cancelled. */
+  async #downloading<T>(task: (how: Fetching) => Promise<T>): Promise<T> {
+    const done = new AbortController();
+    const end = (): void => done.abort();
+    this.#signal.throwIfAborted();
+    this.#signal.addEventListener('abort', end);
+    try {
+      return await task({ pace: this.#parts.pace, askPeers: true, requester: downloader(done.signal) });
+    } finally {
+      this.#signal.removeEventListener('abort', end);
+      end();
+    }
+  }
+
+  async #fromAnywhere(file: FileOfSite, how: OwnFetching): Promise<VerificationOutcome> {
     const { files, demand } = this.#parts;
     const found = await files.find(file);
     if (found?.validity !== 'valid') {
@@ -137,7 +154,7 @@ export class VerifiedPreloads {
     const isOwnAndNew = !provenance && requestedAt >= demand.at(this.#revisedAt);
     if (outcome.failure?.reason !== 'wrong-hash' || isOwnAndNew) return outcome;
     // Fetch again, because the cache may have an earlier version. Discard a peer's: a 304 would confirm a forged body.
-    if (provenance) await this.#dropSlices(file, stored);
+    if (provenance || namedHashOf(file.key)) await this.#dropSlices(file, stored);
     return this.#fromOrigin(file, provenance ? undefined : stored, { ...how, askPeers: false });
   }
 
@@ -145,7 +162,7 @@ export class VerifiedPreloads {
   async #fromOrigin(
     file: FileOfSite,
     held: StoredResponse | undefined,
-    how: Fetching,
+    how: OwnFetching,
   ): Promise<VerificationOutcome> {
     const { files } = this.#parts;
     const refusal = await files.fetch(file, held, { ...how, askPeers: false });
@@ -157,11 +174,12 @@ export class VerifiedPreloads {
     return this.#complete(file, found.stored, how);
   }
 
-  async #complete(file: FileOfSite, stored: StoredResponse, how: Fetching): Promise<VerificationOutcome> {
+  async #complete(file: FileOfSite, stored: StoredResponse, how: OwnFetching): Promise<VerificationOutcome> {
     const askPeers = how.askPeers && file.site.verify !== 'origin';
-    const outcome = await this.#verify(file, stored, (slice) =>
-      this.#parts.files.fetchSlice(file, slice, { ...how, askPeers }),
-    );
+    const outcome = await this.#verify(file, stored, (sliced) => {
+      how.begun?.(stored);
+      return this.#parts.files.fetchSlices(file, sliced, { ...how, askPeers });
+    });
     return outcome ?? failed(failure('unavailable'));
   }
 
@@ -199,7 +217,7 @@ export class VerifiedPreloads {
   async #verify(
     file: FileOfSite,
     stored: StoredResponse,
-    getSlice: GetSlice,
+    slicesFrom: Slices,
   ): Promise<VerificationOutcome | undefined> {
     const { files, store } = this.#parts;
     const missed = files.missedBy(file, stored.headers);
@@ -218,32 +236,40 @@ export class VerifiedPreloads {
       return failed(why);
     };
     const slices: Replica[] = [];
-    let isComplete = true;
     try {
       keep(stored.replica);
       // Each slice is kept as it arrives, or a full store would evict it for the next one.
-      await forEachOf(slicesOf(stored), SLICES_MAX, async (slice) => {
-        const replica = isComplete && ((await files.findSlice(file, slice)) ?? (await getSlice(slice)));
-        if (!replica) isComplete = false;
-        else {
-          keep(replica);
-          slices[slice.index] = replica;
-        }
-      });
+      for await (const replica of stored.file ? slicesFrom(stored.file) : []) {
+        if (!replica) return undefined;
+        keep(replica);
+        slices.push(replica);
+      }
     } catch (error) {
       if (coded(error).code === 'STORE_FULL') return giveUp(failure('no-room'));
       throw error;
     }
-    if (!isComplete) return undefined;
     const names = [stored.replica, ...slices].map(({ content }) => content);
-    const contents = hash('sha256', [file.key, ...names].join(' '), 'base64url');
-    const hashes = this.#hashes.get(contents) ?? (await files.hash(file, stored, slices));
+    const contents = hashOf('sha256', [file.key, ...names].join(' '), 'base64url');
+    const hash = file.hash ?? (stored.file && requiredHashOf(stored.file)?.hex);
+    const hashes = this.#hashes.get(contents) ?? (await files.hash({ hash }, stored, slices));
     this.#hashes.set(contents, hashes);
     const { sha256, listed } = hashes;
-    if (listed !== (file.hash ?? listed)) return giveUp(failure('wrong-hash', listed));
+    if (listed !== (hash ?? listed)) return giveUp(failure('wrong-hash', listed));
+    await files.recordProof(file.site, stored, slices, listed);
     const held = { sha256, size: stored.file?.size ?? stored.replica.size, contents };
     const proven = file.hash === undefined ? stored : await files.proven(file.site, stored);
     const renewal = this.#renewalOf(file, proven);
     return { kept: [...kept].sort(), held, failure: undefined, stored: proven, renewal };
   }
+}
+
+/** Yields the results for some slices in their order, and works on the next ones meanwhile. */
+async function* inOrder<T>(slices: readonly Slice[], work: (slice: Slice) => Promise<T>): AsyncGenerator<T> {
+  const running: Promise<T>[] = [];
+  for (const slice of slices) {
+    const result = work(slice);
+    result.catch(() => undefined);
+    if (running.push(result) === SLICES_MAX) yield* running.splice(0, 1);
+  }
+  yield* running;
 }

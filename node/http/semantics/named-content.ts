@@ -1,3 +1,5 @@
+import type { SlicedFile } from '../../../protocol/core/slices.ts';
+import { statedDigest } from '../../../protocol/replication/provenance/comparison.ts';
 import type { EffectiveRules } from '../../../protocol/sites/effective-rules.ts';
 import { type Fields, firstOf } from './fields.ts';
 
@@ -16,6 +18,22 @@ export function namedHashOf(key: string): NamedHash | undefined {
   const [, ofRegistry, ofApt, hex] = NAMED.exec(key) ?? [];
   return hex === undefined ? undefined : { algorithm: ofRegistry ?? ofApt ?? '', hex };
 }
+
+/** Returns the hash that a whole sliced file must have. That of a coded one may be of either its bytes or the decoded ones. */
+export const requiredHashOf = ({ key, coding }: SlicedFile): NamedHash | undefined =>
+  coding === 'identity' ? namedHashOf(key) : undefined;
+
+/** Returns the hash that the origin names for a file: in its URL, in Repr-Digest, or as Hugging Face does. */
+export function statedHashOf(key: string, headers: Fields): NamedHash | undefined {
+  const digest = statedDigest({ headers });
+  const linked = /^"([0-9a-f]{64})"$/.exec(firstOf(headers, 'x-linked-etag') ?? '')?.[1];
+  const hex = digest ? Buffer.from(digest, 'base64').toString('hex') : linked;
+  return namedHashOf(key) ?? (hex === undefined ? undefined : { algorithm: 'sha256', hex });
+}
+
+/** Returns the name by which the parent or the fetcher of a file is chosen. URLs with the same content share it. */
+export const placeOf = ({ key, key16 }: { readonly key: string; readonly key16: string }): string =>
+  namedHashOf(key)?.hex ?? key16;
 
 /** Whether a path is that of a manifest in a container registry. */
 export const isManifest = (path: string): boolean => /^[^?]+\/manifests\/[^/?]+(?:\?|$)/.test(path);

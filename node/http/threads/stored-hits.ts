@@ -26,6 +26,7 @@ import { Handover } from '../delivery/delivery.ts';
 import { CHECKED_BYTES, checkedRanges } from '../fills/slices/checked-ranges.ts';
 import { JoinedRanges } from '../fills/slices/joined-ranges.ts';
 import { during } from '../messages/stopwatch.ts';
+import { requiredHashOf } from '../semantics/named-content.ts';
 import { type ByteRange, RANGES_MAX, reachesPast } from '../semantics/ranges.ts';
 import { rangesToSend } from '../semantics/requested-ranges.ts';
 import { isOvertakenBy } from '../semantics/validators.ts';
@@ -155,6 +156,8 @@ export class StoredHits {
     // All slices must be stored for a request that could not fetch a missing one later.
     const needsAll =
       signed || needsClient(effectiveRules.settings) || request.directives.has('only-if-cached');
+    // Only the main thread has the proofs.
+    if (end - start === file.size && requiredHashOf(file)) return undefined;
     if (ranges.length > 1 || (needsAll && end - start > CHECKED_BYTES)) return undefined;
     const checked = checkedRanges({ start, end }, !request.range).flatMap((part) => [
       ...slicesOf(site, file, part),

@@ -186,6 +186,7 @@ async function serveHit(parts: ThreadParts, hits: StoredHits, exchange: OpenExch
       fields: reply.fields,
       isReusable,
       fence: stored.replica.fence,
+      configHash: stored.replica.configHash,
       headAt: sent.headAt,
       ...sent.failure.sent,
     });

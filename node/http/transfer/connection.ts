@@ -45,8 +45,6 @@ export interface RangeRequest {
   readonly length: number;
   /** Receives the bytes. Their buffer is reused once the promise settles. */
   readonly accept: (bytes: Buffer) => Promise<void>;
-  /** Receives all bytes so far while an uncompressed body is incomplete. */
-  readonly progress?: (bytes: Buffer) => void;
 }
 
 interface Pending extends RangeRequest {
@@ -175,8 +173,6 @@ export class PeerConnection {
       if (this.#body) {
         this.#bodyBytes += count;
         if (this.#bodyBytes === this.#bodyLength) this.#finish(this.#body);
-        else if (!this.#refused && !this.#isCompressed)
-          this.#pending[0]?.progress?.(this.#body.subarray(0, this.#bodyBytes));
       } else {
         this.#headBytes += count;
         while (this.#headBytes > 0 && this.#begin());

@@ -13,7 +13,6 @@ import { keepWarm } from '../../platform/tcp-options.ts';
 import { type BlobPlace, ChunkFile } from '../../storage/blobs/chunk-file.ts';
 import type { Head } from '../http1/request-head.ts';
 import { headerOf } from '../messages/messages.ts';
-import type { ArrivingChunk } from './arriving-chunk.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
 import { PEER_IDLE_MS, ServedTransfer } from './served-connection.ts';
 import { SharedFiles } from './shared-files.ts';
@@ -37,7 +36,6 @@ export interface ServerOptions extends BlobPlace {
 interface ServerDeps {
   /** Returns the file of a blob that this PoP is still fetching. */
   readonly partial: (content: BlobHash) => Promise<ChunkFile> | undefined;
-  arriving(content: BlobHash): ArrivingChunk | undefined;
   /** Takes over a connection; see `body-links.ts`. */
   serveLink(child: PopId, link: number, connection: ServedTransfer): void;
   readonly metrics: Metrics;
@@ -172,9 +170,6 @@ export class TransferServer {
     if (head.method !== 'GET' || !isBlobHash(content)) throw new PresageError('HTTP_MALFORMED');
     const token = /^Bearer ([\w-]{1,64})$/.exec(fieldOf(head, 'authorization') ?? '')?.[1] ?? '';
     if (fingerprint !== this.#own) checkToken(this.#options.secret, fingerprint, content, token);
-    const arriving = this.#deps.arriving(content);
-    if (arriving?.hasBegun && fieldOf(head, 'range') === `bytes=0-${arriving.size - 1}`)
-      return this.#forward(connection, arriving);
     const send = (file: ChunkFile) => this.#sendFile(head, connection, file);
     const open = () => ChunkFile.openWhole(this.#options, content);
     await this.#files.use(content, open, send).catch(async (error: unknown) => {
@@ -183,27 +178,6 @@ export class TransferServer {
       await send(partial);
     });
   };
-
-  async #forward({ socket, write }: ServedTransfer, chunk: ArrivingChunk): Promise<void> {
-    const { size } = chunk;
-    const buffer = pooled(CHUNK_BYTES);
-    let length = 0;
-    let written: Promise<void> | undefined;
-    this.#sentAt.set(socket, Number.POSITIVE_INFINITY);
-    socket.write(
-      `HTTP/1.1 206 Partial Content\r\nContent-Length: ${size}\r\nContent-Range: bytes 0-${size - 1}/${size}\r\n\r\n`,
-    );
-    await chunk.forward((bytes) => {
-      const copy = buffer.subarray(length, length + bytes.length);
-      length += bytes.copy(copy);
-      if (length < size) socket.write(copy);
-      else written = write(copy);
-    });
-    if (!written) return void socket.destroy();
-    await written;
-    this.#sentAt.set(socket, performance.now());
-    recycle(buffer);
-  }
 
   async #sendFile(
     head: Head,

@@ -8,7 +8,6 @@ import { CHUNK_BYTES, type ChunkRequest } from '../../../protocol/core/ports/blo
 import type { Endpoint } from '../../config/units.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
 import { ChunkFile } from '../../storage/blobs/chunk-file.ts';
-import { ArrivingChunk } from './arriving-chunk.ts';
 import { PeerConnection } from './connection.ts';
 import { LinkEnds } from './link-ends.ts';
 import { type ServerOptions, TransferServer } from './server.ts';
@@ -44,7 +43,6 @@ export class TransferThread {
   readonly #files = new SharedFiles<ChunkFile>();
   /** The latest assembler of each blob that is arriving. */
   readonly #assemblers = new BoundedMap<BlobHash, number>(ARRIVING_MAX);
-  readonly #arriving = new Map<BlobHash, ArrivingChunk>();
   readonly #peers = new Map<PopId, TransferPeer>();
   readonly #links = new Map<PopId, Set<Link>>();
   #options: ServerOptions | undefined;
@@ -64,7 +62,6 @@ export class TransferThread {
     this.#server = new TransferServer(options, {
       serveLink: (child, link, connection) => bodies.serve(child, link, connection),
       metrics: this.#records.metrics,
-      arriving: (content) => this.#arriving.get(content),
       partial: (content) => this.#files.get(`${this.#assemblers.get(content)}`),
     });
     for (const peer of peers) this.admit(peer);
@@ -103,23 +100,12 @@ export class TransferThread {
     token: string,
     chunk: ChunkRequest,
   ): Promise<number | TransferFailure> {
-    const { content, size } = chunk;
-    const arriving = size > CHUNK_BYTES || this.#arriving.has(content) ? undefined : new ArrivingChunk(size);
-    if (arriving) this.#arriving.set(content, arriving);
     try {
-      return await this.#fetch(pop, connections, token, chunk, arriving);
+      return await this.#fetch(pop, connections, token, chunk);
     } catch (error) {
       const { code, message } = coded(error);
       return { code, message };
-    } finally {
-      arriving?.end();
-      if (arriving) this.#arriving.delete(content);
     }
-  }
-
-  /** Waits until a blob that is being fetched can be forwarded. Returns false if that is not possible. */
-  async forwardable(content: BlobHash): Promise<boolean> {
-    return this.#arriving.get(content)?.begun ?? false;
   }
 
   receivers(): number {
@@ -135,13 +121,7 @@ export class TransferThread {
     for (const pop of this.#peers.keys()) this.#disconnect(pop);
   }
 
-  async #fetch(
-    pop: PopId,
-    connections: number,
-    token: string,
-    chunk: ChunkRequest,
-    arriving: ArrivingChunk | undefined,
-  ): Promise<number> {
+  async #fetch(pop: PopId, connections: number, token: string, chunk: ChunkRequest): Promise<number> {
     const { content, size, index, assembler } = chunk;
     this.#assemblers.set(content, assembler);
     const start = index * CHUNK_BYTES;
@@ -156,12 +136,7 @@ export class TransferThread {
             token,
             start,
             length,
-            progress: (bytes) => arriving?.received(bytes),
-            accept: (bytes) =>
-              file
-                .write(chunk, bytes)
-                .then(() => arriving?.received(bytes))
-                .finally(() => arriving?.end()),
+            accept: (bytes) => file.write(chunk, bytes),
           }),
         ),
     );

@@ -113,22 +113,10 @@ export class HttpsTransfers implements Transfers {
     void this.#thread?.remote.prepare(pop, this.#connectionsTo(pop)).catch(() => undefined);
   }
 
-  async fetch(
-    pop: PopId,
-    token: string,
-    chunk: ChunkRequest,
-    signal?: AbortSignal,
-    forwardable?: () => void,
-  ): Promise<number> {
+  async fetch(pop: PopId, token: string, chunk: ChunkRequest, signal?: AbortSignal): Promise<number> {
     const remote = this.#thread?.remote;
     if (!remote) throw new PresageError('WORKER_FAILED');
     const fetching = remote.fetch(pop, this.#connectionsTo(pop), token, chunk);
-    // Ignore a failure here, because the fetch fails too if the thread does.
-    if (forwardable)
-      remote.forwardable(chunk.content).then(
-        (isReady) => isReady && forwardable(),
-        () => undefined,
-      );
     const outcome = await unlessCancelled(fetching, signal);
     const failure = typeof outcome === 'number' ? undefined : outcome;
     const isProblem = failure?.code === 'TRANSFER_UNREACHABLE' || failure?.code === 'TRANSFER_IDENTITY';

@@ -40,8 +40,6 @@ export interface ContentTransferOptions {
   readonly firstByte?: number | undefined;
   /** Delays the end of the blob, whose chunks can be read in the meantime. */
   readonly beforeStore?: (() => Promise<void>) | undefined;
-  /** See `Transfers.fetch`. */
-  readonly forwardable?: (() => void) | undefined;
   /** Called when a holder has sent a chunk with the wrong hash. */
   damaged(holder: PopId, chunk: number): void;
 }
@@ -147,17 +145,11 @@ export class ContentTransfer {
   /** Fetches one chunk and reports the outcome to `transfer`. Never rejects. */
   async #fetch(transfer: Transfer, assembler: BlobAssembler, { source, index }: ChunkCall): Promise<void> {
     const { transfers, metrics, fetchTimes } = this.#deps;
-    const { tokens, signal, pace, receivers, damaged, forwardable } = this.#options;
+    const { tokens, signal, pace, receivers, damaged } = this.#options;
     const length = Math.min(CHUNK_BYTES, this.#content.replica.size - index * CHUNK_BYTES);
     try {
       await pace?.(length);
-      const ms = await transfers.fetch(
-        source,
-        await tokens.of(source),
-        assembler.request(index),
-        signal,
-        forwardable,
-      );
+      const ms = await transfers.fetch(source, await tokens.of(source), assembler.request(index), signal);
       fetchTimes.peerTransfer(source, length, ms);
       assembler.written(index);
       transfer.arrived(index);

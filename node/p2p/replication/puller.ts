@@ -1,13 +1,6 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
-import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { coded, codeOf, PresageError } from '../../../protocol/core/errors.ts';
-import {
-  type Key16,
-  key16Of,
-  type PopId,
-  type ResourceKey,
-  type SiteId,
-} from '../../../protocol/core/ids.ts';
+import { type Key16, key16Of, type PopId, type SiteId } from '../../../protocol/core/ids.ts';
 import { type Blobs, chunkHashOf } from '../../../protocol/core/ports/blobs.ts';
 import type { Peers } from '../../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../../protocol/core/ports/streams.ts';
@@ -49,7 +42,6 @@ import { callDeadlineMs, PeerWatchdog, type Waiter } from './watchdog.ts';
 // - No byte or response header from a peer is used before `OfferValidator` has accepted its offer.
 // - A replica is stored only if its body matches the signed hash, and its purge fence covers all matching purges.
 // - Background pulls wait for bandwidth (`pace`), but only until a client waits for the response.
-// - A slice of a large file comes from one PoP at a time. PoPs that want the same slice form a chain (`#lastRelay`).
 // - If no holder delivers, the caller decides whether to request the origin.
 
 export interface PullerDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics' | 'tracer'> {
@@ -93,8 +85,6 @@ export interface Pull extends Waiter {
   readonly firstByteOf?: (size: number) => number | undefined;
   /** Whether a replica that came with its body is only served, and not stored. */
   readonly passesThrough?: (replica: Replica) => boolean;
-  /** The file that a slice belongs to. */
-  readonly file?: ResourceKey;
   /** Resolves when `bytes` more may be requested. Absent if a client caused the pull. */
   readonly pace?: (bytes: number) => Promise<void>;
   /** See `ContentTransferOptions.beforeStore`. */
@@ -106,11 +96,6 @@ type Holders = readonly [PopId, ...PopId[]];
 
 /** Maximum number of holders from which an offer is requested. */
 const OFFERS_MAX = 4;
-/** Maximum number of PoPs that are asked in turn for the end of a chain. */
-const RELAYS_MAX = 8;
-/** How much more distant than the holder a relay may be while a client waits, ms of round trip. */
-const DETOUR_MS = 100;
-const CHAINS_MAX = 256;
 /** Maximum size of the bodies that clients have received, and that are not stored yet, bytes. */
 const UNWRITTEN_BYTES_MAX = 16 << 20;
 
@@ -122,9 +107,6 @@ export class Puller {
   readonly #requests: ReplicaRequests;
   readonly #inline = new InlineBodies();
   readonly #arriving = new Map<Key16, OfferedContent>();
-  readonly #bulkPulls = new Map<Key16, PromiseWithResolvers<void>>();
-  /** The last holder of each replicated file. It knows the order of the chain, so it is preferred to nearer ones. */
-  readonly #chainHolders = new BoundedMap<ResourceKey, PopId>(CHAINS_MAX);
   /** Running transfers with their start, monotonic ms. */
   readonly #running = new Map<ContentTransfer, number>();
   #unwrittenBytes = 0;
@@ -143,31 +125,11 @@ export class Puller {
   }
 
   /** Returns a replica that may be served, or `undefined` if no holder had one that may be stored here. */
-  pull(request: Pull, holders: readonly PopId[]): Promise<ArrivingReplica | undefined> {
-    const { key16, isBulk } = request;
-    if (!isBulk) return this.#pull(request, holders);
-    const forwardable = this.#bulkPulls.get(key16) ?? Promise.withResolvers<void>();
-    const end = () => {
-      this.#bulkPulls.get(key16)?.resolve();
-      this.#bulkPulls.delete(key16);
-    };
-    this.#bulkPulls.set(key16, forwardable);
-    const pulling = this.#pull(request, holders);
-    pulling.then((found) => found?.stored).then(end, end);
-    return pulling;
-  }
-
-  /** Resolves when a slice that is being pulled can be forwarded, or its pull has ended. Never rejects. */
-  forwardable(key16: Key16): Promise<void> | undefined {
-    return this.#bulkPulls.get(key16)?.promise;
-  }
-
-  async #pull(request: Pull, holders: readonly PopId[]): Promise<ArrivingReplica | undefined> {
+  async pull(request: Pull, holders: readonly PopId[]): Promise<ArrivingReplica | undefined> {
     const usable = holders.filter(
       (pop) => !this.watchdog.skips(pop, request.fetchOnBehalf ? 'fetches' : 'offers'),
     );
-    const copied = isCopiedSlice(request) ? request.file : undefined;
-    const near = this.#byDistance(usable, copied && this.#chainHolders.get(copied)).slice(0, OFFERS_MAX);
+    const near = this.#byDistance(usable).slice(0, OFFERS_MAX);
     const senders = new Set(near.filter((pop) => !this.watchdog.skips(pop, 'transfers')));
     const accept = this.#deps.offers.begin(request.key16);
     for (const holder of near) {
@@ -178,7 +140,6 @@ export class Puller {
       if (received) request.onOffer?.(received.replica);
       else senders.delete(holder);
       if (!offered || (typeof offered.body === 'string' && !senders.has(holder))) continue;
-      if (copied) this.#chainHolders.set(copied, holder);
       try {
         return await this.#take(request, offered, holder, [...senders]);
       } catch (error) {
@@ -206,11 +167,10 @@ export class Puller {
     return this.#arriving.get(key16);
   }
 
-  #byDistance(holders: readonly PopId[], preferred: PopId | undefined): PopId[] {
+  #byDistance(holders: readonly PopId[]): PopId[] {
     const { peers } = this.#deps;
     const connected = new Set(peers.connected());
-    const distance = (pop: PopId) =>
-      pop === preferred ? -1 : (peers.roundTripMs(pop) ?? Number.MAX_SAFE_INTEGER);
+    const distance = (pop: PopId) => peers.roundTripMs(pop) ?? Number.MAX_SAFE_INTEGER;
     return holders
       .filter((pop) => connected.has(pop))
       .sort((a, b) => distance(a) - distance(b) || (a < b ? -1 : 1));
@@ -231,7 +191,7 @@ export class Puller {
       variant: request.variant,
       fetchOnBehalf: request.fetchOnBehalf,
       maxAgeMs: request.maxAgeMs,
-      purpose: isCopiedSlice(request) || request.isUnread ? 'copy' : undefined,
+      purpose: request.isUnread ? 'copy' : undefined,
       arriving,
       inlineBytes,
     };
@@ -280,8 +240,9 @@ export class Puller {
       return this.#takeBody(request, replica, verified(replica, body));
     }
     if (!blobs.has(replica.content))
+      // A slice is a single chunk, which further sources cannot speed up.
       return sliceOf(replica.key)
-        ? this.#receiveSlice(request, replica, offered, holder)
+        ? this.#receive(request, replica, { ...offered, receivers: [] }, [holder])
         : this.#receive(request, replica, offered, [holder, ...holders]);
     // The blob may have been stored unencrypted for a public site.
     if (this.#isPrivate(replica)) await blobs.encrypt(replica.content);
@@ -308,51 +269,6 @@ export class Puller {
       return undefined;
     });
     return { replica: { ...replica, body }, stored };
-  }
-
-  /** Receives a slice from the end of the chain of PoPs that want it, or else from its holder. */
-  async #receiveSlice(
-    request: Pull,
-    replica: Replica,
-    offered: OfferedReplica,
-    holder: PopId,
-  ): Promise<ArrivingReplica | undefined> {
-    const receive = (pop: PopId, body: OfferedReplica['body']) =>
-      this.#receive(request, replica, { ...offered, body, receivers: [] }, [pop]);
-    const relay = request.isBulk ? await this.#lastRelay(request, offered, holder) : undefined;
-    // The transfer counts its failures.
-    const relayed = relay && (await receive(relay.pop, relay.token).catch(() => undefined));
-    if (relayed) return relayed;
-    if (request.signal?.aborted) throw new PresageError('CANCELLED');
-    return receive(holder, offered.body);
-  }
-
-  /**
-   * Waits until the PoP that requested a slice last is receiving it. PoPs that replicate the same file thus form a
-   * chain, in which each one sends every slice once. A relay provides only a token; metadata and hash come from the
-   * offer.
-   */
-  async #lastRelay(request: Pull, offered: OfferedReplica, holder: PopId) {
-    const { peers } = this.#deps;
-    // A busy link lengthens round trips, which must not break a replication chain.
-    const roundTripMax = request.pace
-      ? Number.POSITIVE_INFINITY
-      : (peers.roundTripMs(holder) ?? 0) + DETOUR_MS;
-    const asked = new Set([holder]);
-    const isUsable = (pop: PopId) =>
-      !asked.has(pop) &&
-      peers.connected().includes(pop) &&
-      (peers.roundTripMs(pop) ?? 0) <= roundTripMax &&
-      this.watchdog.skipped(pop).length === 0;
-    let relay: { readonly pop: PopId; readonly token: string } | undefined;
-    for (let pop = offered.receivers.findLast(isUsable); pop && asked.size <= RELAYS_MAX; ) {
-      asked.add(pop);
-      const next = await this.watchdog.relayed(pop, request.key16, request).catch(() => undefined);
-      if (typeof next?.body !== 'string' || next.replica.content !== offered.replica.content) break;
-      relay = { pop, token: next.body };
-      pop = next.receivers.findLast(isUsable);
-    }
-    return relay;
   }
 
   /** Returns when the content is stored, or earlier if a client waits for it and its first chunk has arrived. */
@@ -429,7 +345,6 @@ export class Puller {
       firstByte: firstByteOf?.(replica.size),
       beforeStore,
       encrypted: this.#isPrivate(replica),
-      forwardable: this.#bulkPulls.get(key16)?.resolve,
       holders: [...new Set(holders)],
       receivers: receivers.filter(
         (pop) => connected.has(pop) && !holders.includes(pop) && !this.watchdog.skips(pop, 'transfers'),
@@ -465,8 +380,6 @@ export class Puller {
     return index.adopt(replica);
   }
 }
-
-const isCopiedSlice = ({ isBulk, pace }: Pull): boolean => isBulk === true && pace !== undefined;
 
 /** Returns the body that a peer sent. Throws `CONTENT_MISMATCH` if it is not the content of the replica. */
 function verified(replica: Replica, body: Uint8Array): Uint8Array {

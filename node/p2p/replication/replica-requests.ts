@@ -72,7 +72,7 @@ export class ReplicaRequests {
     const reply = await this.#tracer.call(
       { name: 'peer request', attributes: { 'presage.peer': holder } },
       (traceparent) =>
-        request.fetchOnBehalf || request.purpose === 'relay' || request.purpose === 'copy'
+        request.fetchOnBehalf
           ? this.#obtain(holder, { ...request, traceparent }, signal)
           : this.#join(holder, { ...request, traceparent }, signal),
     );
@@ -82,7 +82,7 @@ export class ReplicaRequests {
     throw new PresageError('PEER_REFUSED', `the peer refused: ${code}`, { code });
   }
 
-  /** Sends one request without batching, because the peer may have to wait for the origin or another PoP. */
+  /** Sends one request without batching, because the peer may have to wait for the origin. */
   async #obtain(holder: PopId, request: ReplicaRequest, signal?: AbortSignal): Promise<ReplicaReply> {
     const deadline = this.#clock.monotonic() + OBTAIN_DEADLINE_MS;
     const fetches = getOrCreate(this.#fetches, holder, () => ({ running: 0, queued: new Set<() => void>() }));

@@ -1,6 +1,6 @@
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
-import type { Key16, PopId, SiteId } from '../../../protocol/core/ids.ts';
+import type { PopId, SiteId } from '../../../protocol/core/ids.ts';
 import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Peers } from '../../../protocol/core/ports/peers.ts';
@@ -153,16 +153,6 @@ export class PeerWatchdog {
   /** Waits until a transfer has `begun`. Throws its error, or `PEER_TIMEOUT`. */
   async firstChunk(peer: PopId, begun: Promise<unknown>, { awaited }: Waiter): Promise<void> {
     await this.#record(peer, 'transfers', this.#within(begun, this.#chunkMs(peer), awaited));
-  }
-
-  /** Requests an offer from a peer that is still receiving a slice. Throws as `offer` does. */
-  relayed(peer: PopId, key16: Key16, { signal, awaited }: Waiter): Offer {
-    const offer = this.#requests.send(
-      peer,
-      { key16, variant: undefined, purpose: 'relay', arriving: true },
-      signal,
-    );
-    return this.#record(peer, 'relays', this.#within(offer, this.#chunkMs(peer), awaited));
   }
 
   /** Returns the deadline for a chunk from a peer, ms. */

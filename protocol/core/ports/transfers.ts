@@ -16,14 +16,7 @@ export interface Transfers {
    * the time from its first byte to its last one, ms. Throws `CONTENT_MISMATCH`, `TRANSFER_*`, `PEER_*`, `WIRE_*`,
    * `STORE_*`, `WORKER_FAILED` or `CANCELLED`.
    */
-  fetch(
-    peer: PopId,
-    token: string,
-    chunk: ChunkRequest,
-    signal?: AbortSignal,
-    /** Called if peers can fetch a blob of one chunk from this PoP before it is stored. */
-    forwardable?: () => void,
-  ): Promise<number>;
+  fetch(peer: PopId, token: string, chunk: ChunkRequest, signal?: AbortSignal): Promise<number>;
   /** Returns the number of peers that are fetching blobs from this PoP. */
   receivers(): Promise<number>;
   /** Returns the error of the last connection to a peer's transfer port, or undefined if it succeeded. */

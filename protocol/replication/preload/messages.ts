@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import type { ResourceKey } from '../../core/ids.ts';
 import { streamProtocol } from '../../core/ports/streams.ts';
 import { messageCodec } from '../../core/wire/codec.ts';
-import { merged, orUndefined, record, variants } from '../../core/wire/fields.ts';
+import { merged, optional, orUndefined, record, variants } from '../../core/wire/fields.ts';
 import { within } from '../../core/wire/limits.ts';
 import { branded, converted, same, type Value, type Wire } from '../../core/wire/packing.ts';
 import { bytes, hex, popId, regionId, rows, sha256, siteId, text, uint } from '../../core/wire/schemas.ts';
@@ -85,13 +85,14 @@ export const PRELOADS_PROTOCOL = streamProtocol({
   reply: messageCodec('reports on preloads', within(EXCHANGE_BYTES, popReport)),
 });
 
-const place = record({
+const placeFields = {
   id,
   site: siteId,
   index: uint(FILES_MAX),
   /** The revision that the caller has. */
   revision: uint(),
-});
+};
+const place = record(placeFields);
 /** Names a page or a file of a preload by its number. */
 export type Place = Value<typeof place>;
 
@@ -135,8 +136,7 @@ export type FileReply =
   /** The caller asks another PoP. */
   | { readonly kind: 'declined' };
 
-/** Asks a PoP to get a file of a preload into its own store, if necessary from the origin. */
-export const PRELOAD_FILE_PROTOCOL = streamProtocol({
+const FILE_VERSION_1 = {
   name: 'release-file',
   id: '/presage/release-file/1',
   concurrency: 64,
@@ -153,4 +153,19 @@ export const PRELOAD_FILE_PROTOCOL = streamProtocol({
           : { kind: 'absent' as const, isPending: reply.kind === 'pending' },
     ),
   ),
+};
+
+const fileRequest = record({
+  place: merged(placeFields),
+  /** Whether the head of a sliced file is enough, because the caller reads the slices while they arrive. */
+  readsAlong: optional(v.boolean()),
+});
+export type FileRequest = Value<typeof fileRequest>;
+
+/** Asks a PoP to get a file of a preload into its own store, if necessary from the origin. */
+export const PRELOAD_FILE_PROTOCOL = streamProtocol<FileRequest, FileReply>({
+  ...FILE_VERSION_1,
+  id: '/presage/release-file/2',
+  request: messageCodec('request for a file of a preload', fileRequest),
+  older: [FILE_VERSION_1],
 });

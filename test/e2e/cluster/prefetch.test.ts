@@ -60,10 +60,8 @@ describe('Prefetching', () => {
     expect(requested.filter((path) => path.startsWith('/no'))).toEqual([]);
   });
 
-  it.each([
-    ['with a query', '/query/i?', 'max-age=600'],
-    ['of an unstored page', '/unstored/', 'no-cache'],
-  ])('keeps parts %s at the PoP of the client', async (_, prefix, control) => {
+  it('keeps parts with a query at the PoP of the client', async () => {
+    const [prefix, control] = ['/query/i?', 'max-age=600'];
     const page = Array.from({ length: 12 }, (_, i) => `<img src="${prefix}${i}">`).join('');
     files.set(`/${control}`, [{ ...HTML, 'cache-control': control }, page]);
     await get(first, `/${control}`);

@@ -7,6 +7,8 @@ afterEach(end);
 
 const ANN = { cookie: 'session=ann' };
 const RULED = { lifetime: '1m' };
+/** The origin vouches for more than the rule allows, which is all that may be served stale by default. */
+const CAPPED = { rule: { maxLifetime: '0s' }, fields: { 'cache-control': 'max-age=600', etag: '"1"' } };
 /** Threads do not follow the clock of a test, so these responses arrive expired. */
 const EXPIRED = { 'cache-control': 'max-age=1', age: '5' };
 const sends =
@@ -50,7 +52,7 @@ describe.each([0, 1])('With %i threads', (threads) => {
   it.each<[string, Parameters<typeof store>[0], number, number]>([
     ['without a rule', {}, 503, 429],
     ['under a lifetime for errors only', { rule: { lifetime: { 404: '1m' } } }, 503, 429],
-    ['under a lifetime', { rule: RULED }, 200, 429],
+    ['under a lifetime', { rule: RULED }, 503, 429],
     [
       'that only maxLifetime has ended',
       { rule: { maxLifetime: '0s' }, fields: { 'cache-control': 'max-age=600', etag: '"1"' } },
@@ -82,7 +84,7 @@ describe.each([0, 1])('With %i threads', (threads) => {
   });
 
   it.each([{}, { cookie: '_ga=1' }])('a late fetch for %j goes on, and renews the page', async (headers) => {
-    await store({ rule: RULED, lateMs: 50 });
+    await store({ chosen: 600, lateMs: 50 });
     const release = holdBack({ 'cache-control': 'max-age=600' });
     expect(await text(headers)).toBe('old');
     release();
@@ -96,7 +98,7 @@ describe.each([0, 1])('With %i threads', (threads) => {
     [{ cookie: '_ga=1' }, 200],
     [{ cookie: '_ga=1' }, 403],
   ])('a late fetch for %j does not undo a newer %i', async (headers, status) => {
-    await store({ rule: RULED, lateMs: 50 });
+    await store({ chosen: 600, lateMs: 50 });
     const release = holdBack({ 'cache-control': 'max-age=600' });
     expect(await text(headers)).toBe('old');
     await expect.poll(() => origin.seen).toHaveLength(2);
@@ -108,7 +110,7 @@ describe.each([0, 1])('With %i threads', (threads) => {
   });
 
   it('a client that has joined a hanging refresh gets the stale page once its own fetch is late', async () => {
-    await store({ rule: RULED, lateMs: 600 });
+    await store({ chosen: 600, lateMs: 600 });
     const release = holdBack({ 'cache-control': 'max-age=600' });
     const refreshed = Promise.allSettled([under.edge.refresher.refreshOnBehalf(under.site, held('/a')[0]!)]);
     await expect.poll(() => origin.seen, { interval: 2 }).toHaveLength(2);
@@ -118,7 +120,7 @@ describe.each([0, 1])('With %i threads', (threads) => {
   });
 
   it('a session waits for its own response while guests get the stale one', async () => {
-    await store({ rule: RULED, lateMs: 50 });
+    await store({ ...CAPPED, lateMs: 50 });
     const release = holdBack({ 'cache-control': 'private' });
     const first = text(ANN);
     await expect.poll(() => origin.seen).toHaveLength(2);
@@ -133,7 +135,7 @@ describe.each([0, 1])('With %i threads', (threads) => {
   it.each<[string, Parameters<typeof store>[0], number]>([
     ['the page of guests may be stale', { fields: swr }, 200],
     ['its own page may be stale', { ...own, fields: { ...swr, vary: 'cookie' } }, 200],
-    ['a stale page replaces the error', { rule: RULED }, 503],
+    ['a stale page replaces the error', { chosen: 600 }, 503],
     [
       'the origin authorizes a hit',
       { rule: { authorize: 'origin' }, fields: { 'cache-control': 'max-age=600' } },

@@ -27,9 +27,6 @@ const THINK_MS = 30;
 const FIRST_WINDOW_BYTES = 14_480;
 const SUMMARY_MS = 30_000;
 
-/** Returns the place of a PoP, as an index of `ORIGIN_MS`. */
-const placeOf = (pop: number): number => (pop < ORIGIN_MS.length ? pop : NEAR);
-
 /** Returns the body for a path that ends in `~SIZE`. */
 export const bodyAt = (path: string, version = 1): Buffer =>
   bodyOf({ key: path, size: Number(/~(\d+)/.exec(path)?.[1]) }, version);
@@ -45,6 +42,10 @@ export interface Options {
   readonly running?: number;
   /** Number of further PoPs, which are beside the origin like the first. */
   readonly further?: number;
+  /** Number of PoPs after those, which are as distant as the second. */
+  readonly distant?: number;
+  /** Replaces each part of a reply. */
+  readonly forges?: (from: number, name: string, part: Uint8Array, request: Uint8Array) => Uint8Array;
   /** The PoPs that form a location, and the storage of each PoP. */
   readonly location?: { readonly pops: readonly number[]; readonly budget?: number };
   /** Receives each request, reply and gossip message, with the name of its protocol or topic. */
@@ -90,12 +91,19 @@ export class DistantCluster {
   readonly network: ClusterNetwork;
   readonly #clock = new VirtualClock();
   readonly #pops: SimulatedPop[];
+  /** The place of each PoP, as an index of `ORIGIN_MS`. */
+  readonly #places: readonly number[];
   readonly #usedConnections = new Set<number>();
 
   private constructor(site: Partial<Site>, ownRequests: 'on' | 'off', options: Options) {
-    const { mirror, audit = 0, further = 0, sent, location } = options;
+    const { mirror, audit = 0, further = 0, distant = 0, sent, forges, location } = options;
     const isMember = (pop: number) => location?.pops.includes(pop) ?? false;
-    const places = Array.from({ length: ORIGIN_MS.length + further }, (_, pop) => placeOf(pop));
+    const places = [
+      ...ORIGIN_MS.keys(),
+      ...Array<number>(further).fill(NEAR),
+      ...Array<number>(distant).fill(FAR),
+    ];
+    this.#places = places;
     const clock = this.#clock;
     const draws = new SeededDraws(1);
     const conditions = { loss: 0, duplicates: 0, minMs: 0, maxMs: 0, stragglers: 0 };
@@ -152,7 +160,13 @@ export class DistantCluster {
           disk: { minMs: 1, maxMs: 1 },
           speed: 1,
           logLines: 0,
-          lies: { network: { request, reply, gossip: (...message) => [reply(...message)] } },
+          lies: {
+            network: {
+              request,
+              reply: (name, part, to, asked) => reply(name, forges?.(index, name, part, asked) ?? part, to),
+              gossip: (...message) => [reply(...message)],
+            },
+          },
           happened: () => undefined,
         }),
     );
@@ -204,12 +218,7 @@ export class DistantCluster {
     this.calls.clear();
     let hasEnded = false;
     const requests = pops.map(async (pop) => {
-      const response = await this.#pops[pop]?.request({
-        host: STALE_HOST,
-        path,
-        address: addressIn(pop, 1),
-        headers: this.headers,
-      });
+      const response = await this.#pops[pop]?.request(this.requestFor(path, pop));
       const source = response?.headers.get('cache-status')?.includes('detail=peer') ? 'peer' : 'origin';
       return {
         source,
@@ -224,6 +233,10 @@ export class DistantCluster {
     await clock.runSettled(60_000, () => hasEnded);
     await clock.runSettled(1_000);
     return responses;
+  }
+
+  requestFor(path: string, pop: number) {
+    return { host: STALE_HOST, path, address: addressIn(pop, 1), headers: this.headers };
   }
 
   running(index: number): Pop {
@@ -277,7 +290,7 @@ export class DistantCluster {
   async #reply({ pop, connection, target, fields }: ServerRequest): Promise<Reply | 'reset'> {
     const { origin } = this;
     const clock = this.#clock;
-    const originMs = ORIGIN_MS[placeOf(pop)] ?? 0;
+    const originMs = ORIGIN_MS[this.#places[pop] ?? NEAR] ?? 0;
     const headers = new Map(fields);
     // An origin that is down has lost its connections, so it does not see a request on a used one.
     if (origin.state === 'down' && this.#usedConnections.has(connection)) return 'reset';

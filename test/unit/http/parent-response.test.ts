@@ -17,7 +17,7 @@ it('A parent keeps the response for a slow listener at a distant child', async (
   const atChild: ParentResponse = new ParentResponse({
     clock,
     windowBytes: () => 8 * MIB,
-    allow: (until) => atParent.allow(until),
+    call: (report) => atParent.continue({ id: 1, ...report }),
     hasLink: () => false,
     closed: () => undefined,
     interim: () => undefined,

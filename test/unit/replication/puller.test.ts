@@ -11,7 +11,6 @@ import { type Blobs, CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { typedStreams } from '../../../protocol/core/ports/streams.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
-import { sliceKey } from '../../../protocol/core/slices.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { chunkOf, collect, manifestOf } from '../../contract/storage/blobs/contract.ts';
@@ -98,7 +97,7 @@ async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {
         const [request] = REPLICA_PROTOCOL.request.decode(bytes);
         if (request?.damaged !== undefined) damaged.push([pop, request.damaged]);
         const { key = KEY, size = BODY.length, manifest = MANIFEST, receivers = [] } = holders.get(pop)!;
-        if (pop === RECEIVER) expect(request?.arriving || request?.purpose === 'relay').toBe(true);
+        if (pop === RECEIVER) expect(request?.arriving).toBe(true);
         const offered = { ...replica, key, size, content: manifest.hash };
         const body = `token-of-${pop.slice(-8)}`;
         const offer = {
@@ -144,35 +143,6 @@ async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {
 const isWhole = async () => (await collect(blobs.read(MANIFEST.hash))).equals(BODY);
 
 describe('Puller', () => {
-  it.each<[string, Holder, boolean, PopId[]]>([
-    ['from the PoP that requested it before', {}, true, [RECEIVER]],
-    ['from its holder if a player waits', {}, false, [NEAR]],
-    [
-      'from its holder if the relay sends wrong bytes',
-      { chunk: () => 'CONTENT_MISMATCH' },
-      true,
-      [RECEIVER, NEAR],
-    ],
-    [
-      'from its holder if the relay offers another blob',
-      { manifest: manifestOf(Buffer.alloc(CHUNK_BYTES)) },
-      true,
-      [NEAR],
-    ],
-  ])('fetches a slice %s', async (_, relay, isBulk, senders) => {
-    const key = sliceKey({
-      file: { key: KEY, size: BODY.length, validator: '"1"', coding: 'identity', variant: '' },
-      index: 1,
-    });
-    const slice = { key, size: CHUNK_BYTES, manifest: manifestOf(BODY.subarray(0, CHUNK_BYTES)) };
-    const holders = new Map<PopId, Holder>([
-      [NEAR, { ...slice, receivers: [RECEIVER] }],
-      [RECEIVER, { ...slice, ...relay }],
-    ]);
-    const found = await pull(holders, { key16: key16Of(key, site.secret), isBulk });
-    expect([found?.replica.content, fetched.map(([pop]) => pop)]).toEqual([slice.manifest.hash, senders]);
-  });
-
   it('turns to the next holder if an offered blob does not start to arrive', async () => {
     const clock = new StepClock();
     const silent: Holder = {

@@ -9,16 +9,20 @@ import type { LinkSender } from '../../../../protocol/core/ports/transfers.ts';
 import type { Replica } from '../../../../protocol/core/replica.ts';
 import { areStorable } from '../../../../protocol/core/wire/http-metadata.ts';
 import {
+  type ChildCall,
   encodePart,
   HEARTBEAT_MS,
+  type Listed,
   type ParentHead,
   type ParentPart,
+  type SliceRecord,
 } from '../../../../protocol/replication/parent-messages.ts';
 import { compress } from '../../../platform/compression.ts';
 import type { Reply, Sent } from '../../cache/reply.ts';
 import type { Unsent } from '../../delivery/delivery.ts';
 import type { Signal } from '../../messages/cancellation.ts';
 import type { Fields } from '../../semantics/fields.ts';
+import type { ListedResponse } from './listed-response.ts';
 
 const HEARTBEAT = new Uint8Array();
 /** Time after which a response is given up if its child reads nothing, real ms. The child can continue it later. */
@@ -35,9 +39,11 @@ export class ChildResponse {
   /** The body link that the child has offered, and whether the parts travel on it. */
   #link: { readonly id: number; readonly sender: LinkSender } | undefined;
   #isLinked = false;
+  #hasSentRecords = false;
   #allowed: (() => void) | undefined;
   #cancelBeat: (() => void) | undefined;
   #headAt: number | undefined;
+  #listed: ListedResponse | undefined;
 
   /** `signal` must abort when the response has ended. */
   constructor(send: SendPart, until: number, signal: Signal, clock: Clock) {
@@ -52,11 +58,15 @@ export class ChildResponse {
     this.#beatLater();
   }
 
-  /** See `ChildCall.until`. */
-  allow(until: number): void {
-    if (until <= this.#until) return;
-    this.#until = until;
+  /** Takes a further call of the child. */
+  continue(call: ChildCall): void {
+    this.#listed?.reported(call);
+    this.#until = Math.max(this.#until, call.until);
     this.#allowed?.();
+  }
+
+  notify(listed: Listed): void {
+    void this.#send(listed);
   }
 
   /** Lets a long body continue on a body link. */
@@ -85,11 +95,36 @@ export class ChildResponse {
   }
 
   /** Like `Delivery.send`, but throws a failure after the head. */
-  async deliver({ status, body, source, file }: Reply, headOf: () => ParentHead): Promise<Sent | Unsent> {
+  async deliver(reply: Reply, headOf: () => ParentHead, listed?: ListedResponse): Promise<Sent | Unsent> {
+    let sent: Sent | Unsent | undefined;
+    try {
+      sent = await this.#deliver(reply, headOf, listed);
+      // The child may lose its relay until it has all slices. It then closes the response.
+      while (this.#hasSentRecords && !this.#signal.aborted) await this.#allowance();
+      return sent;
+    } finally {
+      this.#listed = undefined;
+      listed?.end(sent !== undefined && !('failure' in sent));
+    }
+  }
+
+  async #deliver(
+    { status, body, source, file }: Reply,
+    headOf: () => ParentHead,
+    listed: ListedResponse | undefined,
+  ): Promise<Sent | Unsent> {
     const begin = () => {
-      if (this.#headAt === undefined) void this.#send(headOf());
-      this.#headAt ??= this.#clock.monotonic();
+      if (this.#headAt !== undefined) return;
+      this.#listed = listed;
+      listed?.announce();
+      void this.#send(headOf());
+      this.#headAt = this.#clock.monotonic();
     };
+    const parts: AsyncIterable<Piece | SliceRecord> | [Piece] = listed?.hasRelay
+      ? listed.parts()
+      : body.whole
+        ? [body.whole]
+        : body.read();
     // Keep a passed body off the body link, because no other source could continue it if that broke.
     const isLong = !body.isPassed && (body.size ?? 0) > PIECE_BYTES;
     // Compress only reusable responses. The compressed length of a personal one could reveal a secret in it.
@@ -98,8 +133,16 @@ export class ChildResponse {
     try {
       // Hold back the head of a stored or collapsed response until its first piece, because its body may still fail.
       if (!source.stored && !source.isCollapsed && !file) begin();
-      for await (const piece of body.whole ? [body.whole] : body.read()) {
+      for await (const piece of parts) {
         begin();
+        if ('hash' in piece) {
+          while (bytes >= this.#until) await this.#allowance();
+          this.#hasSentRecords = true;
+          await this.#send(piece);
+          this.#signal.throwIfAborted();
+          bytes += piece.end - piece.start;
+          continue;
+        }
         for (let at = 0; at < piece.length; ) {
           while (bytes >= this.#until) await this.#allowance();
           const sender = isLong ? this.#takeLink() : undefined;

@@ -1,5 +1,6 @@
 import { coded, PresageError } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
+import { getOrCreate } from '../../../../protocol/core/maps.ts';
 import { isDenial } from '../../../../protocol/core/origin-statuses.ts';
 import { highest } from '../../../../protocol/core/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../../protocol/core/ports/metrics.ts';
@@ -7,7 +8,11 @@ import { NO_TRACER } from '../../../../protocol/core/ports/tracer.ts';
 import type { World } from '../../../../protocol/core/ports/world.ts';
 import type { NamedPop } from '../../../../protocol/core/replica.ts';
 import type { PurgeSet } from '../../../../protocol/purge/invalidation/purge-set.ts';
-import { type ParentHead, RESPONSES_MAX } from '../../../../protocol/replication/parent-messages.ts';
+import {
+  type ParentHead,
+  RESPONSES_MAX,
+  type RelayRequest,
+} from '../../../../protocol/replication/parent-messages.ts';
 import { SOURCES_MAX } from '../../../../protocol/replication/provenance/signature.ts';
 import type { Audience } from '../../../../protocol/sites/audience.ts';
 import type { SlotClaim } from '../../../platform/fair-queue.ts';
@@ -23,6 +28,8 @@ import { type Fields, firstOf } from '../../semantics/fields.ts';
 import { ageValue } from '../../semantics/freshness.ts';
 import { purgeableOf } from './fence.ts';
 import { ParentLink, type ParentLinkDeps } from './parent-link.ts';
+import type { ParentResponse } from './parent-response.ts';
+import { RelayedSlices } from './relayed-slices.ts';
 
 /** Time that a parent may take beyond `originTimeout` to report a failure of the origin, real ms. */
 const PAUSE_MS = 120_000;
@@ -31,7 +38,9 @@ const REPEATS_MAX = 2;
 /** Errors of a parent's own request after which a client may still reach the origin directly. */
 const UNANSWERED = new Set(['ORIGIN_UNREACHABLE', 'ORIGIN_BUSY', 'ORIGIN_TLS']);
 
-export interface ParentClientDeps extends ParentLinkDeps, Pick<World, 'metrics' | 'demand' | 'tracer'> {
+export interface ParentClientDeps
+  extends ParentLinkDeps,
+    Pick<World, 'metrics' | 'log' | 'demand' | 'tracer'> {
   readonly audience: Audience;
   readonly purges: Pick<PurgeSet, 'covers' | 'isUpToDate' | 'beginPull'>;
   nameOf(pop: PopId): string | undefined;
@@ -68,7 +77,11 @@ export class ParentClient {
   async fetch(pops: readonly PopId[], file: Resolved, request: Asking): Promise<FromParent | undefined> {
     const untried = [...pops];
     const sources: NamedPop[] = [];
-    const ask = (headers: Fields) => this.#askInTurn(untried, file, { ...request, headers }, sources);
+    let last: Answer | undefined;
+    const ask = async (headers: Fields) => {
+      last = await this.#askInTurn(untried, file, { ...request, headers }, sources);
+      return last;
+    };
     const first = await ask(request.headers);
     if (!first) return undefined;
     const response = continuedResponse(first.response, {
@@ -81,7 +94,7 @@ export class ParentClient {
       send: async (headers) => (await ask(headers))?.response ?? request.direct(headers),
       isTrusted: () => sources.every(({ pop }) => this.#deps.audience.allows(file.site, pop)),
     });
-    return { ...first, response, sources };
+    return { ...first, response, sources, list: () => last?.list() };
   }
 
   /** Takes parents from `untried` until one answers, and adds the PoPs on which that answer relies to `sources`. */
@@ -94,8 +107,7 @@ export class ParentClient {
     const { metrics, tracer = NO_TRACER } = this.#deps;
     let repeats = 0;
     for (let pop = untried.shift(); pop; pop = untried.shift()) {
-      const link = this.#links.get(pop) ?? new ParentLink(pop, this.#deps);
-      this.#links.set(pop, link);
+      const link = this.#linkTo(pop);
       const mayWait = request.needsParent && !request.isBackground && untried.length === 0;
       const place =
         this.#takePlace(link, request) ?? (mayWait && (await this.#awaitPlace(link, file, request)));
@@ -141,6 +153,26 @@ export class ParentClient {
     return undefined;
   }
 
+  #linkTo(pop: PopId): ParentLink {
+    return getOrCreate(this.#links, pop, () => new ParentLink(pop, this.#deps));
+  }
+
+  /** Throws if this PoP would not take content from that one, or has no place left there. */
+  #askRelay(pop: PopId, { site }: Resolved, relay: RelayRequest, { network }: Requester): ParentResponse {
+    const { audience, watchdog } = this.#deps;
+    if (!audience.peers(site).includes(pop) || watchdog.skips(pop, 'fetches'))
+      throw new PresageError('PEER_UNKNOWN');
+    const link = this.#linkTo(pop);
+    const place = link.places.take(network, RESPONSES_MAX);
+    if (!place) throw new PresageError('PEER_BUSY');
+    // Only the records say what the bytes must be, so nothing else that a relay says matters.
+    const ignore = (): void => undefined;
+    return link.request(
+      { relay },
+      { place, pauseMs: PAUSE_MS, interim: ignore, waited: ignore, reliesOn: ignore },
+    );
+  }
+
   #shareOf({ hasQuotas }: Requester): number {
     return hasQuotas ? this.#limit.max : RESPONSES_MAX;
   }
@@ -175,17 +207,29 @@ export class ParentClient {
     sources: NamedPop[],
     traceparent: string | undefined,
   ): Promise<Answer> {
-    const { clock, demand, metrics, purges } = this.#deps;
+    const { clock, demand, metrics, log, purges, watchdog } = this.#deps;
     const isUpToDate = purges.beginPull();
     const { formerHashes, settings } = file.effectiveRules;
     // A parent of any release accepts the former hash.
     const configHash = formerHashes[0] ?? file.effectiveRules.configHash;
     const requestedAt = clock.now();
     signal.throwIfAborted();
-    const arriving = link.request(
-      { key: file.key, path, configHash, headers, isBackground, stripped, traceparent },
+    const relayed: RelayedSlices = new RelayedSlices({
+      clock,
+      metrics,
+      log,
+      parent: link.pop,
+      key: file.key,
+      ask: (pop, relay) => this.#askRelay(pop, file, { ...relay, isBackground }, requester),
+      waited: (ms) => arriving.waited(ms),
+      report: (bytes, left) => arriving.report(bytes, left),
+      garbled: (pop) => watchdog.countGarbled(pop),
+    });
+    const arriving: ParentResponse = link.request(
+      { request: { key: file.key, path, configHash, headers, isBackground, stripped, traceparent } },
       {
         place,
+        relayed,
         pauseMs: (settings.originTimeout ?? 0) + PAUSE_MS,
         interim: (status, fields) => interim?.(status, fields),
         waited: ({ connection, origin, collapsed }) =>
@@ -196,6 +240,7 @@ export class ParentClient {
     const close = () => {
       signal.removeEventListener('abort', close);
       arriving.fail(ABANDONED);
+      relayed.close();
     };
     signal.addEventListener('abort', close);
     try {
@@ -218,7 +263,7 @@ export class ParentClient {
         receivedAt,
         age: sharedForMs === undefined ? undefined : ageValue(head.headers),
       };
-      return { response, sharedForMs };
+      return { response, sharedForMs, list: () => relayed.list };
     } catch (error) {
       close();
       throw error;

@@ -4,11 +4,14 @@ import { CHUNK_BYTES, PIECE_BYTES } from '../../../../protocol/core/ports/blobs.
 import type { Clock } from '../../../../protocol/core/ports/clock.ts';
 import type { LinkedBytes } from '../../../../protocol/core/ports/transfers.ts';
 import {
+  type ChildCall,
   decodePart,
+  type Listed,
   type ParentEnd,
   type ParentHead,
   type ParentPart,
   type ParentWaits,
+  type SliceRecord,
 } from '../../../../protocol/replication/parent-messages.ts';
 import { decompress } from '../../../platform/compression.ts';
 import type { Fields } from '../../semantics/fields.ts';
@@ -24,8 +27,8 @@ export interface ResponseLink {
   readonly clock: Pick<Clock, 'monotonic'>;
   /** The bytes that may be unread or on their way. */
   windowBytes(isLinked: boolean): number;
-  /** See `ChildCall.until`. */
-  allow(until: number): void;
+  /** Lets the response continue. */
+  call(report: Pick<ChildCall, 'until' | 'progress' | 'left'>): void;
   /** Whether the child has this body link open. */
   hasLink(link: number): boolean;
   /** Called once, when the parent will send nothing more. */
@@ -34,6 +37,10 @@ export interface ResponseLink {
   waited(waits: ParentWaits): void;
   /** Throws unless the site allows these PoPs. */
   reliesOn(pops: readonly PopId[]): void;
+  /** Set if the response may have a relay; see `RelayedSlices`. */
+  readonly relayed?:
+    | { listed(listed: Listed): void; take(record: SliceRecord): Promise<Buffer[]> }
+    | undefined;
 }
 
 /** One response on its way from a parent. The parent sends only as far ahead of the reader as the window allows. */
@@ -47,8 +54,12 @@ export class ParentResponse {
   readonly #link: ResponseLink;
   readonly #cancellation = new AbortController();
   #head: ParentHead | undefined;
-  #pieces: Buffer[] = [];
+  #pieces: (Buffer | SliceRecord)[] = [];
   #received = 0;
+  #read = 0;
+  /** See `ChildCall.progress`. Once records have come, only the waits for their slices count. */
+  #waitedMs = 0;
+  #hasRecords = false;
   /** What has overtaken the notice `link`, and its size. */
   readonly #early: LinkedBytes[] = [];
   #earlyBytes = 0;
@@ -101,15 +112,14 @@ export class ParentResponse {
     const part = 'piece' in sent ? decompress(sent.piece, PIECE_BYTES) : sent;
     if (part instanceof Uint8Array) {
       if (part.length === 0) return;
-      this.#received += part.length;
-      if (
-        !this.#head ||
-        this.#received > Math.min(this.until + PIECE_BYTES, this.#head.length ?? this.#received)
-      )
-        throw unrequested();
-      this.#pieces.push(Buffer.from(part.buffer, part.byteOffset, part.length));
-      if (this.#reply !== undefined) this.ended(this.#reply);
-    } else if (part.kind === 'link') this.#moveTo(part.link);
+      this.#add(Buffer.from(part.buffer, part.byteOffset, part.length), part.length, PIECE_BYTES);
+    } else if (part.kind === 'record') {
+      const length = part.end - part.start;
+      if (!this.#link.relayed || length <= 0 || length > CHUNK_BYTES) throw unrequested();
+      this.#hasRecords = true;
+      this.#add(part, length, CHUNK_BYTES);
+    } else if (part.kind === 'listed') return void this.#link.relayed?.listed(part);
+    else if (part.kind === 'link') this.#moveTo(part.link);
     else if (part.kind === 'sources') return void this.#link.reliesOn(part.pops);
     else if (part.kind === 'waited') return void this.#link.waited(part);
     else if (this.#head) throw new PresageError('WIRE_SCHEMA', 'the parent has sent a second head');
@@ -118,6 +128,15 @@ export class ParentResponse {
     else return;
     this.progress += 1;
     this.#wake?.();
+  }
+
+  /** `slack` is how far the part may reach beyond the window. */
+  #add(part: Buffer | SliceRecord, length: number, slack: number): void {
+    this.#received += length;
+    if (!this.#head || this.#received > Math.min(this.until + slack, this.#head.length ?? this.#received))
+      throw unrequested();
+    this.#pieces.push(part);
+    if (this.#reply !== undefined) this.ended(this.#reply);
   }
 
   #moveTo(link: number): void {
@@ -144,6 +163,16 @@ export class ParentResponse {
     this.#cancellation.abort(error);
   }
 
+  waited(ms: number): void {
+    this.#waitedMs += ms;
+  }
+
+  /** Tells the parent how far the reader is. `unchecked` bytes of the next slice have come from a relay. */
+  report(unchecked = 0, left?: PopId): void {
+    const progress = { read: this.#read + unchecked, waitedMs: this.#waitedMs };
+    if (this.#end === undefined) this.#link.call({ until: this.until, progress, left });
+  }
+
   /** Throws the error of the call, or `CONTENT_UNCACHEABLE` with `data.discarded`. */
   async head(): Promise<ParentHead> {
     while (!this.#head && this.#end === undefined) await this.#news();
@@ -156,24 +185,28 @@ export class ParentResponse {
   /** `count` gets the length of each piece. */
   async *pieces(count: (bytes: number) => void): AsyncGenerator<Buffer> {
     const length = this.#head?.length;
-    const { clock } = this.#link;
+    const { clock, relayed } = this.#link;
     let reportedAt = clock.monotonic();
-    for (let read = 0; this.#pieces.length > 0 || this.#end === undefined; ) {
-      if (this.#pieces.length === 0) await this.#news();
-      for (const piece of this.#pieces.splice(0)) {
-        read += piece.length;
-        count(piece.length);
-        const window = this.#link.windowBytes(this.isLinked);
-        const step = this.isLinked ? Math.min(window / 2, 2 * CHUNK_BYTES) : window / 4;
-        const isDue = read + window >= this.until + step || clock.monotonic() >= reportedAt + REPORT_MS;
-        if (isDue && this.until < (length ?? Number.POSITIVE_INFINITY)) {
-          // Always advance, even if the window has shrunk, because a parent ignores a position that it already has.
-          this.until = Math.max(this.isLinked ? untilOf(read, window) : read + window, this.until + 1);
-          reportedAt = clock.monotonic();
-          this.#link.allow(this.until);
-        }
-        yield piece;
+    // After its last record, a parent leaves the end to the child, which may yet need another relay.
+    while (
+      this.#pieces.length > 0 ||
+      (this.#end === undefined && !(this.#hasRecords && this.#read === length))
+    ) {
+      if (this.#pieces.length === 0) {
+        const since = clock.monotonic();
+        await this.#news();
+        if (!this.#hasRecords) this.waited(clock.monotonic() - since);
       }
+      for (const part of this.#pieces.splice(0))
+        for (const piece of part instanceof Uint8Array ? [part] : ((await relayed?.take(part)) ?? [])) {
+          this.#read += piece.length;
+          count(piece.length);
+          if (this.#widens(clock.monotonic() >= reportedAt + REPORT_MS)) {
+            reportedAt = clock.monotonic();
+            this.report();
+          }
+          yield piece;
+        }
     }
     const end = this.#end;
     if (this.#received === length) return;
@@ -181,6 +214,18 @@ export class ParentResponse {
     if (length !== undefined || typeof end === 'string')
       throw new PresageError('WIRE_SCHEMA', 'the body ended early');
     this.trailers = end;
+  }
+
+  /** Moves the end of the window if that is due. Returns whether the parent must be told. */
+  #widens(isLate: boolean): boolean {
+    const [read, hasChunks] = [this.#read, this.isLinked || this.#hasRecords];
+    const window = this.#link.windowBytes(hasChunks);
+    const step = hasChunks ? Math.min(window / 2, 2 * CHUNK_BYTES) : window / 4;
+    const isOpen = this.#hasRecords || this.until < (this.#head?.length ?? Number.POSITIVE_INFINITY);
+    if (!isOpen || (!isLate && read + window < this.until + step)) return false;
+    // Always advance, even if the window has shrunk, because a parent ignores a position that it already has.
+    this.until = Math.max(hasChunks ? untilOf(read, window) : read + window, this.until + 1);
+    return true;
   }
 
   #news(): Promise<void> {

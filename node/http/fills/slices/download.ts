@@ -2,18 +2,21 @@ import { Readable } from 'node:stream';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { Clock } from '../../../../protocol/core/ports/clock.ts';
 import { SLICE_BYTES } from '../../../../protocol/core/slices.ts';
-import type { Requester } from '../../admission/quotas.ts';
+import { ABANDONED, type Requester } from '../../admission/quotas.ts';
 import type { Fetched } from '../../cache/stored-response.ts';
+import { Cancellation, type Signal } from '../../messages/cancellation.ts';
 import { Silence } from '../../messages/silence.ts';
 import type { Competitor } from '../../origins/slice-turns.ts';
 import type { ByteRange } from '../../semantics/ranges.ts';
 
 /** Time without readers after which a download is paused, real ms. */
-const IDLE_MS = 2_000;
+export const IDLE_MS = 2_000;
 /** Maximum number of bytes that are discarded to save a range request. */
 const SKIPPED_MAX = 2 * SLICE_BYTES;
-/** Slices that are read ahead may be requested out of order. One waits this long, real ms, if it is this near, bytes. */
-const OVERTAKING = { ms: 250, bytes: 8 * SLICE_BYTES };
+/** Slices that are read ahead may be requested out of order. One waits this long for the others, real ms. */
+const OVERTAKING_MS = 250;
+/** The greatest distance between slices that are read ahead together, bytes. */
+export const NEAR_BYTES = 16 * SLICE_BYTES;
 
 /** The reader of one range. */
 type Reader = Pick<Requester, 'signal' | 'received'>;
@@ -23,6 +26,8 @@ export interface DownloadOptions {
   readonly range: ByteRange;
   /** The client that caused the response. Until it leaves, the response is its to read. */
   readonly owner: Requester | undefined;
+  /** Whether it answers a request for slices, which no client has sent. */
+  readonly isRun: boolean;
   /** Whether the response may stay open after a pause of this length, real ms. */
   mayPause(ms: number): boolean;
   /** Whether a purge or a write has come after its request. */
@@ -32,7 +37,7 @@ export interface DownloadOptions {
 /**
  * An origin response that is cut into ranges, in ascending order and only on demand. A client that reads a whole file
  * thus costs one origin request instead of one for each slice. The origin may never answer a second request, so no byte
- * is skipped while that client is there.
+ * is skipped while that client is there. It stays open for as long as anybody reads it.
  */
 export class Download implements Competitor {
   readonly fetched: Fetched;
@@ -50,6 +55,9 @@ export class Download implements Competitor {
   #isGivingWay = false;
   /** Called after each cut. */
   readonly #watchers = new Set<() => void>();
+  /** The signal of each reader, with its listener. */
+  readonly #readers = new Map<Signal, () => void>();
+  #attendance: Cancellation | undefined;
 
   /** @param start the first byte that will be cut */
   constructor(fetched: Fetched, start: number, options: DownloadOptions, clock: Clock) {
@@ -62,15 +70,39 @@ export class Download implements Competitor {
     this.#position = options.range.start;
     this.#last = { end: start, read: Promise.resolve() };
     this.#rests(0);
-    body.once('close', () => this.#cancelIdle?.());
+    body.once('close', () => {
+      this.#cancelIdle?.();
+      for (const [signal, leave] of this.#readers) signal.removeEventListener('abort', leave);
+    });
+  }
+
+  /** The first byte of the response, the first that has not been cut, and its end. */
+  get place(): ByteRange & { readonly next: number } {
+    return { ...this.#options.range, next: this.#last.end };
+  }
+
+  /** Aborts when all present readers have left. Undefined if there are none. */
+  get attendance(): Signal | undefined {
+    return this.#attendance;
+  }
+
+  addReader({ signal }: Pick<Requester, 'signal'>): void {
+    if (!signal || signal.aborted || this.#readers.has(signal) || this.fetched.response.body.destroyed)
+      return;
+    const leave = (): void => {
+      this.#readers.delete(signal);
+      if (this.#readers.size > 0) return;
+      const attendance = this.#attendance;
+      this.#attendance = undefined;
+      attendance?.abort(ABANDONED);
+    };
+    this.#attendance ??= new Cancellation();
+    this.#readers.set(signal, leave);
+    signal.addEventListener('abort', leave);
   }
 
   isOutdated(): boolean {
     return this.#options.isOutdated();
-  }
-
-  get presentOwner(): Requester | undefined {
-    return this.#isOwned ? this.#options.owner : undefined;
   }
 
   get #isOwned(): boolean {
@@ -89,21 +121,23 @@ export class Download implements Competitor {
 
   /** Whether a range will arrive because its client keeps reading. */
   brings(range: ByteRange): boolean {
-    return this.#isOwned && !this.#isPaused && this.contains(range);
-  }
-
-  get hasUncutBytes(): boolean {
-    return this.#last.end < this.#options.range.end;
+    return this.#attendance !== undefined && !this.#isPaused && this.contains(range);
   }
 
   /** Whether a range may be cut soon. */
   approaches(range: ByteRange): boolean {
-    return this.contains(range) && range.start - this.#last.end <= OVERTAKING.bytes;
+    return this.contains(range) && (this.#isOnlyWay || range.start - this.#last.end <= NEAR_BYTES);
+  }
+
+  /** Whether the origin has ignored a range, so that another request would begin at the first byte again. */
+  get #isOnlyWay(): boolean {
+    return this.#options.isRun && this.fetched.response.status === 200;
   }
 
   /** Whether a range may be cut next. */
   reaches(range: ByteRange): boolean {
-    return this.contains(range) && range.start - this.#last.end <= (this.#isOwned ? 0 : SKIPPED_MAX);
+    const skippedMax = this.#isOwned ? 0 : SKIPPED_MAX;
+    return this.contains(range) && (this.#isOnlyWay || range.start - this.#last.end <= skippedMax);
   }
 
   /** Waits briefly for the ranges before this one to be cut. */
@@ -117,12 +151,12 @@ export class Download implements Competitor {
         resolve();
       };
       const check = () => isEarly() || end();
-      const cancel = this.#clock.after(OVERTAKING.ms, end);
+      const cancel = this.#clock.after(OVERTAKING_MS, end);
       this.#watchers.add(check);
     });
   }
 
-  /** Returns a range, followed by `suffix`. Without an owner, all later ranges fail if it is cancelled or destroyed. */
+  /** Returns a range, followed by `suffix`. Without readers, all later ranges fail if it is cancelled or destroyed. */
   cut(range: ByteRange, reader: Reader, suffix?: Buffer): Readable {
     const body = Readable.from(this.#read(this.#last.read, range, reader, suffix));
     const read = Promise.withResolvers<void>();
@@ -132,7 +166,7 @@ export class Download implements Competitor {
     this.#cancelIdle?.();
     for (const check of this.#watchers) check();
     const cancel = () => {
-      if (!this.#isOwned) this.#close();
+      if (!this.#isOwned && !this.#attendance) this.#close();
     };
     reader.signal?.addEventListener('abort', cancel);
     return body.once('close', () => {
@@ -164,12 +198,13 @@ export class Download implements Competitor {
     return !body.destroyed || (body.readableEnded && this.#rest.length > 0);
   }
 
-  /** Whether the response is open, although its client has left. */
+  /** Whether the response is open, although no client waits for just this one. */
   isExtra(): boolean {
-    return this.#options.owner?.signal?.aborted === true && !this.fetched.response.body.destroyed;
+    const { isRun, owner } = this.#options;
+    return (isRun || owner?.signal?.aborted === true) && !this.fetched.response.body.destroyed;
   }
 
-  /** Gives up the connection of an abandoned response, once the ranges that were cut have been read. Cuts no more. */
+  /** Gives up the connection of an extra response, once the ranges that were cut have been read. Cuts no more. */
   async giveWay(): Promise<void> {
     this.#isGivingWay = true;
     await this.#last.read;

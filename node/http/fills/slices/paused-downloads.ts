@@ -15,7 +15,7 @@ import { NARROWING } from '../../semantics/request-fields.ts';
 import type { FillRequest } from '../fill.ts';
 
 // A slow client leaves its connection to the origin idle most of the time. A few such downloads may keep theirs
-// (`origin.paused`). Any further one is closed, and continues with a request for each slice.
+// (`origin.paused`). Any further one is closed, and continues with requests for slices.
 //
 // That would end a link that works only once. So a file without a lifetime from the origin is first *probed* with a request
 // for one byte. If the probe must wait because all connections are in use, the download is closed anyway.
@@ -39,11 +39,16 @@ export class PausedDownloads {
     });
   }
 
-  /** Returns `DownloadOptions.mayPause` for a response. */
-  policyFor(file: SlicedFile, request: FillRequest, response: OriginResponse): (ms: number) => boolean {
+  /** Returns `DownloadOptions.mayPause` for a response. One that `isRun` shows that requests can be repeated. */
+  policyFor(
+    file: SlicedFile,
+    request: FillRequest,
+    response: OriginResponse,
+    isRun: boolean,
+  ): (ms: number) => boolean {
     const { requester } = request;
     const isClient = requester.hasQuotas !== undefined;
-    let repetition = isClient ? repetitionOf(file, request, response) : 'works';
+    let repetition = isClient && !isRun ? repetitionOf(file, request, response) : 'works';
     let place: SlotClaim | undefined;
     response.body.once('close', () => place?.release());
     return (ms) => {

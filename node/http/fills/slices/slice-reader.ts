@@ -1,33 +1,29 @@
 import { buffer } from 'node:stream/consumers';
 import { coded, PresageError } from '../../../../protocol/core/errors.ts';
 import { type Key16, key16Of } from '../../../../protocol/core/ids.ts';
-import type { Piece } from '../../../../protocol/core/ports/extents.ts';
-import {
-  coversFence,
-  type FetchTicket,
-  type PurgeFence,
-  type Replica,
-} from '../../../../protocol/core/replica.ts';
+import { bytesOf, type Piece } from '../../../../protocol/core/ports/extents.ts';
+import type { Replica } from '../../../../protocol/core/replica.ts';
 import {
   HEAD_BYTES,
   rangeOfSlice,
   SLICE_BYTES,
   type SlicedFile,
   sliceKey,
+  WHOLE_BYTES_MAX,
 } from '../../../../protocol/core/slices.ts';
 import type { Requester } from '../../admission/quotas.ts';
 import type { Resolved } from '../../admission/request.ts';
 import type { EdgeContext } from '../../cache/context.ts';
 import { during } from '../../messages/stopwatch.ts';
-import type { Fields } from '../../semantics/fields.ts';
+import { STALLED } from '../../origins/body-reader.ts';
 import type { ByteRange } from '../../semantics/ranges.ts';
-import { isOvertakenBy } from '../../semantics/validators.ts';
 import type { FillOutcome, FillRequest } from '../fill.ts';
 import type { Fills } from '../fills.ts';
 import { PURPOSES } from '../purposes.ts';
 import { StreamingBody } from '../streaming-body.ts';
 import { type AwaitBatch, Batch } from './batches.ts';
-import type { Download } from './download.ts';
+import { type Download, NEAR_BYTES } from './download.ts';
+import { type HeadOfReader, HeldVersion } from './held-version.ts';
 import { ReadAhead } from './read-ahead.ts';
 
 /** Length up to which a range is probably read to its end, like a segment of a stream. */
@@ -51,22 +47,19 @@ interface Opening {
   /** Whether the client's quota has already counted the fetch. */
   readonly isCounted?: boolean;
   readonly awaitBatch?: AwaitBatch | undefined;
+  readonly wantedUntil?: number | undefined;
 }
 
 /** The slices that are open ahead of a reader, with their numbers. */
 interface SliceWindow extends Iterable<[index: number, opening: Promise<OpenSlice>]> {
-  /** Opens further slices after the reader has taken more bytes. */
-  advance(bytes: number): void;
+  /** Opens further slices after the reader has taken the bytes that it got at `since`, monotonic ms. */
+  advance(bytes: number, since: number): void;
+  /** Opens the present slice once more. The slices after it, which have usually failed with it, are opened anew. */
+  reopen(index: number, attempt: number): Promise<OpenSlice>;
 }
 
 /** The client that reads. */
-export interface SliceClient {
-  /** Set if another thread has begun the response at this time, demand ms. */
-  readonly begunAt: number | undefined;
-  /** The fields of the head, and its replica if that is stored. */
-  readonly head: { readonly fields: Fields; readonly replica: Replica | undefined };
-  /** The purge fence of the head, if that is stored. */
-  readonly fence: PurgeFence | undefined;
+export interface SliceClient extends HeadOfReader {
   /** See `Permit.beforeFetch`. */
   beforeFetch(): Promise<void> | undefined;
   /** Whether to fetch a slice of which the response to the client's own `range` has only a part. */
@@ -81,12 +74,14 @@ export interface SliceClient {
 export class SliceReader {
   /** The most distant source so far; undefined if all slices were stored. */
   fetched: 'peer' | 'miss' | undefined;
+  readonly version: HeldVersion;
   readonly #context: EdgeContext;
   readonly #fills: Fills;
   readonly #file: SlicedFile;
   readonly #request: FillRequest;
   readonly #client: SliceClient | undefined;
-  readonly #start: FetchTicket;
+  /** The responses with this version that it has found open. */
+  readonly #followed = new Set<Download>();
 
   /** `request` is that for the file, without unkeyed headers. */
   constructor(
@@ -101,31 +96,7 @@ export class SliceReader {
     this.#file = file;
     this.#request = request;
     this.#client = client;
-    const { key, key16, site } = request.resolved;
-    const ticket = context.deps.index.begin(key, key16, site.id);
-    this.#start = client?.begunAt === undefined ? ticket : { ...ticket, requestedAt: client.begunAt };
-  }
-
-  /** Whether the site has moved since the first byte. The slices of its new origin may then belong to another file. */
-  get isFormer(): boolean {
-    return this.#context.deps.index.isSetAside(this.#start);
-  }
-
-  /** Whether new bytes may be of another file. A response that is taken over has only the present settings of its site. */
-  get hasLostOrigin(): boolean {
-    return this.isUnsure || (this.#client?.begunAt !== undefined && this.isFormer);
-  }
-
-  /** Whether the file may have been replaced and purged while this PoP was stopped, although it has kept its validator. */
-  get isUnsure(): boolean {
-    const head = this.#client?.head.replica;
-    return head !== undefined && this.#context.deps.index.hasUnsureBytes(head);
-  }
-
-  /** Whether a slice with the validator of the head also has the bytes that belong to it. */
-  #fitsHead(slice: Replica): boolean {
-    const isSameSide = this.#context.deps.index.hasUnsureBytes(slice) === this.isUnsure;
-    return isSameSide && !isOvertakenBy(slice.headers, this.#client?.head.fields ?? []);
+    this.version = new HeldVersion(context, file, request.resolved, client);
   }
 
   /** Returns the first slice of some ranges that is not stored, if any. */
@@ -170,7 +141,9 @@ export class SliceReader {
 
   /** Yields the bytes of a range, except those in the head. Throws `ORIGIN_CHANGED`, or the error of a fill. */
   async *read(range: ByteRange): AsyncGenerator<Piece> {
-    const isDownload = PURPOSES[this.#request.purpose].isBulk || range.end - range.start <= SEGMENT_BYTES_MAX;
+    const { purpose, list } = this.#request;
+    const isDownload =
+      PURPOSES[purpose].isBulk || list !== undefined || range.end - range.start <= SEGMENT_BYTES_MAX;
     const window = this.#windowOver(range, new ReadAhead(isDownload ? 'download' : 'player'));
     for (const [index, opening] of window) {
       const { start, end } = rangeOfSlice({ file: this.#file, index });
@@ -181,7 +154,7 @@ export class SliceReader {
             content,
             resolved,
             offset = 0,
-          } = await (attempt === 1 ? opening : this.#open(index, { attempt }));
+          } = await (attempt === 1 ? opening : window.reopen(index, attempt));
           if (attempt === 1) this.#client?.used(resolved, end - start);
           for await (const piece of this.#bytesOf(
             content,
@@ -191,31 +164,72 @@ export class SliceReader {
             attempt < ATTEMPTS_MAX && !this.#own?.hasCut({ start, end }),
           )) {
             at += piece.length;
+            const since = this.#context.deps.clock.monotonic();
             yield piece;
-            window.advance(piece.length);
+            window.advance(piece.length, since);
           }
           break;
         } catch (error) {
-          const { code, data } = coded(error);
-          if (attempt === ATTEMPTS_MAX || FINAL.has(code) || data.retryAfterMs !== undefined) throw error;
+          if (isFinal(error, attempt)) throw error;
         }
       }
     }
   }
 
   /** Stores the slices up to the offset `end`, in order. Throws if one cannot be fetched or stored. */
-  async copy(end: number): Promise<void> {
-    const window = this.#windowOver({ start: 0, end }, new ReadAhead('copy'));
-    for (const [index, opening] of window) {
-      const stored = (await (await opening).stored) ?? (await this.store(index));
-      if (!stored) throw new PresageError('CONTENT_MISSING', `slice ${index} could not be stored`);
-      window.advance(stored.size);
+  async *copy(end: number): AsyncGenerator<Replica> {
+    for await (const [index, slice] of this.stored({ start: 0, end })) {
+      // A client's fill may have kept the slice out of the store.
+      const replica = slice instanceof Uint8Array ? await this.store(index) : slice;
+      if (!replica) throw new PresageError('CONTENT_MISSING', `slice ${index} could not be stored`);
+      yield replica;
     }
   }
 
+  /** Yields the replicas of the slices in a range, or their bytes if the store has refused them. Throws like `read`. */
+  async *stored(range: ByteRange): AsyncGenerator<[index: number, slice: Replica | Uint8Array]> {
+    const window = this.#windowOver(range, new ReadAhead('copy'));
+    for (const [index, opening] of window) {
+      const { start, end } = rangeOfSlice({ file: this.#file, index });
+      let slice: Replica | Uint8Array | undefined;
+      for (let attempt = 1; !slice; attempt++) {
+        try {
+          const open = await (attempt === 1 ? opening : window.reopen(index, attempt));
+          if (attempt === 1) this.#client?.used(open.resolved, end - start);
+          const { content } = open;
+          const hasChoice = attempt < ATTEMPTS_MAX && !this.#own?.hasCut({ start, end });
+          if (
+            hasChoice &&
+            content instanceof StreamingBody &&
+            !(await content.arrived()) &&
+            content.isStalled
+          )
+            throw STALLED;
+          slice =
+            (await open.stored) ??
+            (await buffer(bytesOf(this.#bytesOf(open.content, 0, end - start, false))));
+        } catch (error) {
+          if (isFinal(error, attempt)) throw error;
+        }
+      }
+      if (!(slice instanceof Uint8Array)) this.#client?.reads?.(slice);
+      const since = this.#context.deps.clock.monotonic();
+      yield [index, slice];
+      window.advance(end - start, since);
+    }
+  }
+
+  /** Yields a slice that `stored` has returned. */
+  piecesOf(slice: Replica): AsyncIterable<Piece> {
+    return this.#bytesOf(slice, 0, slice.size, false);
+  }
+
   /** Fetches a slice to learn whether the file has changed, unless it would be cut from an earlier response. Throws the error of its fill. */
-  async testVersion(index: number): Promise<void> {
-    if (!this.#fills.slicer.downloadWith({ file: this.#file, index }, this.#request)) await this.#open(index);
+  async testVersion(index: number, { start, end }: ByteRange): Promise<void> {
+    const isSoon = PURPOSES[this.#request.purpose].isBulk && index * SLICE_BYTES - start <= NEAR_BYTES;
+    const wantedUntil = isSoon && end - start > WHOLE_BYTES_MAX && this.#mayReadAhead ? end : undefined;
+    if (!this.#fills.slicer.downloads.with({ file: this.#file, index }, this.#request))
+      await this.#open(index, { wantedUntil });
   }
 
   /** Stores one slice. Throws if it cannot be fetched. */
@@ -223,24 +237,38 @@ export class SliceReader {
     return (await this.#open(index)).stored;
   }
 
+  get #mayReadAhead(): boolean {
+    return (
+      !this.#context.deps.memory.isExhausted &&
+      this.#fills.slicer.mayReadAhead(this.#request.requester, this.#file)
+    );
+  }
+
   /** Returns the slices of a range for one pass in ascending order. */
   #windowOver(range: ByteRange, ahead: ReadAhead): SliceWindow {
-    const { clock, memory } = this.#context.deps;
+    const { clock } = this.#context.deps;
+    const { slicer } = this.#fills;
+    const { requester } = this.#request;
     const { first, last } = indexesOf(range);
     const opened: [number, Promise<OpenSlice>][] = [];
     let position = Math.max(range.start, HEAD_BYTES);
     let next = first;
+    const untilFrom = (index: number): number | undefined => {
+      const runBytes = ahead.runBytes();
+      const isLong = range.end - range.start > WHOLE_BYTES_MAX && runBytes > 0 && this.#mayReadAhead;
+      return isLong ? Math.min(range.end, index * SLICE_BYTES + runBytes) : undefined;
+    };
     const open = () => {
-      const isAhead =
-        !memory.isExhausted && this.#fills.slicer.mayReadAhead(this.#request.requester, this.#file);
+      const isAhead = this.#mayReadAhead;
       const horizon = position + (isAhead ? ahead.bytes : 0);
       while (next <= last && next * SLICE_BYTES <= horizon)
         openBatch(Math.min(last + 1 - next, isAhead ? ahead.batchSlices : 1));
     };
     const openBatch = (count: number) => {
       const [batch, startedAt] = [count > 1 ? new Batch(clock) : undefined, clock.monotonic()];
+      slicer.downloads.follow(this.#file, { start: next * SLICE_BYTES, end: range.end }, requester);
       for (const awaitBatch of Array.from({ length: count }, () => batch?.join())) {
-        const opening = this.#openFor(range, next, awaitBatch);
+        const opening = this.#openFor(range, next, { awaitBatch, wantedUntil: untilFrom(next) });
         // Ignore a failure of the read-ahead, which matters only if the reader gets this far.
         void opening
           .then(({ stored }) => {
@@ -255,30 +283,37 @@ export class SliceReader {
     return {
       *[Symbol.iterator]() {
         open();
-        for (let slice = opened.shift(); slice; slice = opened.shift()) yield slice;
+        for (let slice = opened.shift(); slice; slice = opened.shift()) {
+          yield slice;
+          open();
+        }
       },
-      advance(bytes) {
+      advance(bytes, since) {
         position += bytes;
-        ahead.read(bytes);
+        ahead.read(bytes, clock.monotonic() - since);
         open();
+      },
+      reopen: (index, attempt) => {
+        opened.length = 0;
+        next = index + 1;
+        return this.#open(index, {
+          attempt,
+          wantedUntil: attempt < ATTEMPTS_MAX ? untilFrom(index) : undefined,
+        });
       },
     };
   }
 
   /** Opens a slice. If the response to the client's own range has only the part that it needs, the client reads that. */
-  async #openFor(range: ByteRange, index: number, awaitBatch: AwaitBatch | undefined): Promise<OpenSlice> {
-    const { requester } = this.#request;
+  async #openFor(range: ByteRange, index: number, how: Opening): Promise<OpenSlice> {
     const slice = rangeOfSlice({ file: this.#file, index });
     const part = { start: Math.max(range.start, slice.start), end: Math.min(range.end, slice.end) };
     const own = this.#own;
-    if (!own?.contains(part) || own.contains(slice)) return this.#open(index, { awaitBatch });
+    if (!own?.contains(part) || own.contains(slice)) return this.#open(index, how);
     await own.turnOf(part);
     if (!own.reaches(part)) return this.#open(index);
-    const content = new StreamingBody(this.#context.deps);
-    void pump(own.cut(part, requester), content, requester);
-    const resolved = this.#resolve(index);
+    const { resolved, content } = this.#cutFrom(own, part, index);
     let stored: OpenSlice['stored'] = Promise.resolve(undefined);
-    this.fetched = 'miss';
     try {
       if (this.#client?.completes(resolved, range) !== false) {
         await this.#client?.beforeFetch();
@@ -296,22 +331,25 @@ export class SliceReader {
   }
 
   get #own(): Download | undefined {
-    return this.#fills.slicer.downloadOf(this.#request.requester, this.#file);
+    return this.#fills.slicer.downloads.ownedBy(this.#request.requester, this.#file);
   }
 
-  async #open(index: number, { attempt = 1, isCounted, awaitBatch }: Opening = {}): Promise<OpenSlice> {
+  async #open(
+    index: number,
+    { attempt = 1, isCounted, awaitBatch, wantedUntil }: Opening = {},
+  ): Promise<OpenSlice> {
     const resolved = this.#resolve(index);
     let held = await this.#load(resolved);
     const isUsable = (replica?: Replica) => replica && this.#context.deps.index.isTrusted(replica);
-    if (this.hasLostOrigin && (!isUsable(held) || attempt > 1)) throw new PresageError('ORIGIN_CHANGED');
+    if (this.version.hasLostOrigin && (!isUsable(held) || attempt > 1)) return this.#cutAlone(index);
     const isArriving = this.isArriving(rangeOfSlice({ file: this.#file, index }));
     const delay = isUsable(held) || isArriving || isCounted ? undefined : this.#client?.beforeFetch();
     if (delay) held = await delay.then(() => this.#load(resolved));
     // Fetch the last attempt alone from the origin, so that no disk, peer or other client can fail it.
     const isLast = attempt === ATTEMPTS_MAX;
     if (held && isUsable(held) && !isLast) return { resolved, content: held, stored: Promise.resolve(held) };
-    const { purpose, requester, headers, uncollapsed } = this.#request;
-    const isAlone = isLast || this.isFormer;
+    const { purpose, requester, headers, uncollapsed, parent, list } = this.#request;
+    const isAlone = (isLast && !parent) || this.version.isFormer;
     requester.signal?.throwIfAborted();
     const request: FillRequest = {
       ...this.#request,
@@ -325,7 +363,14 @@ export class SliceReader {
       skipsPeers: this.#skipsPeers || !!held || isAlone,
       uncollapsed: uncollapsed || isAlone,
       awaitBatch,
+      wantedUntil,
     };
+    const { downloads } = this.#fills.slicer;
+    if (
+      list !== undefined &&
+      (isAlone || !downloads.relays({ file: this.#file, index }, request, this.#fills.find(request)))
+    )
+      throw new PresageError('CONTENT_MISSING', 'the slice is not on its way to this relay');
     const joined = this.#fills.join(request);
     // Leave the batch if another reader has begun the fill. The two batches would wait for each other.
     if (!joined.leader) void awaitBatch?.();
@@ -333,6 +378,12 @@ export class SliceReader {
     if (this.#client && !PURPOSES[purpose].isBulk) joined.fill.waiters.retain();
     const { fill, leader } = this.#client ? await this.#fills.share(request, joined) : joined;
     const outcome = await fill.outcome;
+    if (this.version.isPurged && !(fill.download && this.#followed.has(fill.download))) {
+      if (outcome.kind === 'uncacheable' && leader) outcome.response.body.destroy();
+      throw new PresageError('ORIGIN_CHANGED');
+    }
+    if (fill.download) this.#followed.add(fill.download);
+    for (const open of this.#followed) if (!open.isOpen) this.#followed.delete(open);
     // Share only a Retry-After that a client's request got. The origin may limit background requests alone.
     const isLimited =
       outcome.kind === 'failed' && outcome.error.data.retryAfterMs !== undefined && !fill.isOwnRequest;
@@ -340,14 +391,31 @@ export class SliceReader {
       throw new PresageError('CONTENT_MISSING', 'another request for the slice has failed');
     const isUnfit =
       outcome.kind === 'stored'
-        ? !this.#fitsHead(outcome.replica)
-        : outcome.kind === 'streaming' && isOvertakenBy(outcome.headers, this.#client?.head.fields ?? []);
+        ? !this.version.fits(outcome.replica)
+        : outcome.kind === 'streaming' && !this.version.fitsFields(outcome.headers);
     if (isUnfit && !isLast) throw new PresageError('CONTENT_MISSING', 'the slice may be older than its head');
     const isFromPeer =
       outcome.kind === 'streaming' ? outcome.isFromPeer : outcome.kind === 'stored' && outcome.how === 'peer';
     if (isFromPeer) this.fetched ??= 'peer';
     else this.fetched = 'miss';
     return releasing({ resolved, content: await this.#contentOf(outcome, leader), stored: fill.done });
+  }
+
+  /** Takes a slice from a response that was open before the purge, without storing it. Throws `ORIGIN_CHANGED`. */
+  async #cutAlone(index: number): Promise<OpenSlice> {
+    const range = rangeOfSlice({ file: this.#file, index });
+    const open = [this.#own, ...this.#followed].find((one) => one?.approaches(range));
+    await open?.turnOf(range);
+    if (!open?.reaches(range)) throw new PresageError('ORIGIN_CHANGED');
+    return { ...this.#cutFrom(open, range, index), stored: Promise.resolve(undefined) };
+  }
+
+  #cutFrom(download: Download, range: ByteRange, index: number): Pick<OpenSlice, 'resolved' | 'content'> {
+    const { requester } = this.#request;
+    const content = new StreamingBody(this.#context.deps);
+    void pump(download.cut(range, requester), content, requester);
+    this.fetched = 'miss';
+    return { resolved: this.#resolve(index), content };
   }
 
   async #contentOf(outcome: FillOutcome, isLeader: boolean): Promise<OpenSlice['content']> {
@@ -388,20 +456,16 @@ export class SliceReader {
     return { ...resolved, key, key16: key16Of(key, resolved.site.secret) };
   }
 
-  /** Returns a stored slice of any age, from the origin of this reader. Its head decides whether the version is current. */
   async #load({ key16 }: Resolved): Promise<Replica | undefined> {
-    const { index } = this.#context.deps;
-    const fence = this.#client?.fence;
-    // Let downloads in progress read purged slices. New ones cannot, because their head has a higher purge fence.
-    const isRetained = (slice: Replica) =>
-      fence && coversFence(slice.fence, fence) && index.isTrusted(slice) && index.isRetained(slice);
-    return (await during(this.#request.requester.stopwatch, 'disk', index.load(key16), true)).find(
-      (replica) =>
-        (index.validity(replica) !== 'gone' || isRetained(replica)) &&
-        index.isSetAside(replica) === this.isFormer &&
-        this.#fitsHead(replica),
-    );
+    const adopting = this.#fills.slicer.twins.adopting(this.#file);
+    if (adopting) await adopting;
+    return during(this.#request.requester.stopwatch, 'disk', this.version.load(key16), true);
   }
+}
+
+function isFinal(error: unknown, attempt: number): boolean {
+  const { code, data } = coded(error);
+  return attempt === ATTEMPTS_MAX || FINAL.has(code) || data.retryAfterMs !== undefined;
 }
 
 /** Returns the first and last slice of a range. If it has none, `last` is less than `first`. */

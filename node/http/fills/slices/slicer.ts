@@ -1,17 +1,17 @@
-import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
-import { coded } from '../../../../protocol/core/errors.ts';
+import { coded, PresageError } from '../../../../protocol/core/errors.ts';
 import { type Key16, key16Of } from '../../../../protocol/core/ids.ts';
-import { memoized } from '../../../../protocol/core/memoized.ts';
 import { PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
 import { atMost } from '../../../../protocol/core/ports/waiting.ts';
 import { commonVariant } from '../../../../protocol/core/replica.ts';
 import {
   fileOfHead,
   HEAD_BYTES,
+  HEAD_RANGE,
   HEAD_STATUS,
+  indexAt,
   rangeOfSlice,
   SLICE_BYTES,
   type Slice,
@@ -29,75 +29,67 @@ import type { EdgeContext } from '../../cache/context.ts';
 import type { Fetched } from '../../cache/stored-response.ts';
 import { formatOf } from '../../formats/formats.ts';
 import { discard } from '../../origins/bodies.ts';
+import { forwardOnly } from '../../origins/body-reader.ts';
 import type { OriginResponse } from '../../origins/origin.ts';
 import { isVersion, rangeField, refusalOf, sized } from '../../origins/ranges.ts';
-import type { Reader } from '../../origins/slice-turns.ts';
-import { type Fields, firstOf } from '../../semantics/fields.ts';
+import { codingOf, type Fields, firstOf } from '../../semantics/fields.ts';
 import { namedHashOf } from '../../semantics/named-content.ts';
 import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../../semantics/ranges.ts';
-import { surrogateKeysOf } from '../../semantics/surrogate-keys.ts';
 import { ifRangeMatches } from '../../semantics/validators.ts';
 import { variantFor } from '../../semantics/variants.ts';
 import { isShareablePart } from '../continued-reply.ts';
 import type { Fill, FillRequest } from '../fill.ts';
 import { extentOf } from '../fill-request.ts';
 import { fieldsSelecting } from '../requests.ts';
-import { Download } from './download.ts';
-import { PausedDownloads } from './paused-downloads.ts';
+import { ONE_URL } from '../withdrawals.ts';
+import type { Download } from './download.ts';
+import { Downloads, idOf, readerOf } from './downloads.ts';
+import { Proofs } from './proofs.ts';
+import { runFrom } from './runs.ts';
+import { sliceFields } from './slice-fields.ts';
+import { Twins } from './twins.ts';
 
 /** How long a version is not sliced after the origin has failed to send a range of it, real ms. */
 const RETIRED_MS = 10 * 60_000;
 const RETIRED_MAX = 16_384;
 /** Maximum time that a client's range waits for the head of its file, real ms. */
 const HEAD_WAIT_MS = 2_500;
-/** How long a finished download stays available if its last bytes are still unread, real ms. */
-const TAIL_MS = 5_000;
-const HEAD_RANGE = { start: 0, end: HEAD_BYTES };
 /** Statuses with which an origin shows its current version, or that it has none. Others may be temporary or personal. */
 const CONCLUSIVE = new Set([200, 206, 404, 410, 412, 416]);
-/** Fields that only the head keeps. */
-const OF_HEAD =
-  /^(?:content-.*|(?:repr-)?digest|accept-ranges|last-modified|vary|no-vary-search|set-cookie|link|presage-after-404)$/;
 
 /** Sends the request of a fill to the origin, with additional fields. */
 type SendRange = (fields: Fields) => Promise<Fetched>;
 
-const hashOf = memoized((key) => hash('sha256', key));
-const idOf = (file: SlicedFile): string => hashOf(sliceKey({ file, index: 0 }));
-const readerOf = ({ network }: Requester, { key }: SlicedFile): Reader => ({ network, key });
+interface SliceFetch {
+  readonly request: FillRequest;
+  readonly fill: Fill;
+  readonly send: SendRange;
+}
+
+/** A response, and its place in the file. */
+interface Part {
+  readonly fetched: Fetched;
+  readonly range: ByteRange;
+}
+
 const isHead = ({ start, end }: ByteRange): boolean => start === 0 && end === HEAD_BYTES;
 
 /** Requests heads and slices from origins, and turns them into responses that a fill stores like any other. */
 export class Slicer {
+  readonly downloads: Downloads;
+  readonly proofs: Proofs;
+  readonly twins: Twins;
   readonly #context: EdgeContext;
-  /** Each of them occupies an origin connection or has just left it, which limits their number. */
-  readonly #downloads = new Map<string, Download>();
-  /** The last download that each client has caused, and its version. */
-  readonly #owned = new WeakMap<Requester, { readonly id: string; readonly download: Download }>();
   /** The heads of the files of which these bodies are another range. */
   readonly #heads = new WeakMap<object, Buffer>();
-  readonly #paused: PausedDownloads;
   /** Retired versions, until this monotonic time, ms. */
   readonly #retired = new BoundedMap<string, number>(RETIRED_MAX);
 
   constructor(context: EdgeContext) {
     this.#context = context;
-    this.#paused = new PausedDownloads(context);
-  }
-
-  /** Returns the response that the origin has sent for this client's own request, if it is being cut into slices. */
-  downloadOf(requester: Requester, file: SlicedFile): Download | undefined {
-    const owned = this.#owned.get(requester);
-    return owned && owned.id === idOf(file) ? owned.download : undefined;
-  }
-
-  /** Returns the open response from which a fill can cut its slice. A child must not wait for this PoP's parent. */
-  downloadWith(slice: Slice, request: FillRequest): Download | undefined {
-    const shared = this.#downloads.get(idOf(slice.file));
-    const isStalled = shared && shared.silence.ms > this.#context.options.collapseTimeoutMs;
-    return [this.downloadOf(request.requester, slice.file), isStalled ? undefined : shared].find(
-      (open) => open?.approaches(rangeOfSlice(slice)) && !(request.isForChild && open.fetched.parent),
-    );
+    this.downloads = new Downloads(context);
+    this.proofs = new Proofs(context);
+    this.twins = new Twins(context, this.proofs, this.downloads);
   }
 
   /** Whether a reader may request slices before it needs them; see `SliceTurns`. */
@@ -107,7 +99,7 @@ export class Slicer {
 
   /** See `Download.brings`. */
   isComing(slice: Slice): boolean {
-    return this.#downloads.get(idOf(slice.file))?.brings(rangeOfSlice(slice)) === true;
+    return this.downloads.of(slice.file).some((open) => open.brings(rangeOfSlice(slice)));
   }
 
   /** Whether the file of which a response is a part may be stored. */
@@ -187,6 +179,17 @@ export class Slicer {
     void this.#dropRetiredHead(key16Of(file.key, site.secret));
   }
 
+  /** Removes a version that lacks the hash in its URL from all PoPs. Otherwise the same peer would send its slices again. */
+  async refute(file: SlicedFile, resolved: Resolved): Promise<void> {
+    const { metrics, log, written } = this.#context.deps;
+    const { site, key, key16 } = resolved;
+    if (this.isRetired(file)) return;
+    this.retire(file, resolved);
+    metrics.count('edge_not_stored_total', { code: 'ORIGIN_CORRUPT' });
+    log.warn('a file lacks the hash in its URL, and is purged', { key16, code: 'ORIGIN_CORRUPT' });
+    await written?.([{ site: site.id, key, key16, ...ONE_URL, isReplaced: true }]);
+  }
+
   async #dropRetiredHead(key16: Key16): Promise<void> {
     const { index } = this.#context.deps;
     const head = (await index.load(key16)).find((replica) => this.isRetired(fileOfHead(replica)));
@@ -215,8 +218,7 @@ export class Slicer {
   #describe(request: FillRequest, response: OriginResponse, size: number): SlicedFile | undefined {
     const { options, limits } = this.#context;
     if (options.maxObjectBytes < SLICE_BYTES) return undefined;
-    // The hash proves the whole file, but not a slice.
-    if (size <= options.maxObjectBytes && namedHashOf(request.resolved.key)) return undefined;
+    if (size <= options.maxObjectBytes && staysWhole(request, response, size)) return undefined;
     const variant = variantFor(request.lines, { ...response, status: 200 });
     const headers = headFields(response, size);
     const file = fileOfHead({ key: request.resolved.key, variant, status: HEAD_STATUS, headers });
@@ -233,7 +235,12 @@ export class Slicer {
     // Append the version's id. PoPs recognize a new version by its content, and two may start with the same bytes.
     const suffix = Buffer.from(idOf(file), 'hex');
     const head = this.#heads.get(fetched.response.body);
-    const download = this.#open(file, fetched, request, fill, head ? HEAD_BYTES : 0);
+    const download = this.downloads.open(file, fetched, {
+      request,
+      fill,
+      start: head ? HEAD_BYTES : 0,
+      isRun: false,
+    });
     const response = {
       ...fetched.response,
       status: HEAD_STATUS,
@@ -246,13 +253,88 @@ export class Slicer {
 
   /** Returns a slice as a complete response. Throws `ORIGIN_CHANGED`, or any other `ORIGIN_*`. */
   async fetchSlice(slice: Slice, request: FillRequest, fill: Fill, send: SendRange): Promise<Fetched> {
+    const { downloads } = this;
     const { file } = slice;
     const wanted = rangeOfSlice(slice);
-    const open = this.downloadWith(slice, request);
+    for (let hasWaited = false; ; hasWaited = true) {
+      const expected = request.list === undefined && downloads.expected(slice, request);
+      const isLate = expected && !(await expected);
+      const open = downloads.with(slice, request);
+      const turn = open?.turnOf(wanted);
+      if (turn) await turn;
+      if (open && fits(open, wanted, fill)) return cutSlice(open, wanted, fill);
+      // An earlier slice may have begun a run while this one waited.
+      if (isLate || hasWaited || !downloads.brings(slice, request)) break;
+    }
+    if (request.list !== undefined) throw new PresageError('CONTENT_MISSING', 'a relay requests nothing');
+    const parent = request.wantedUntil ? fill.route()?.pops[0] : undefined;
+    const run = runFrom(this.#context, slice, request, {
+      parent,
+      limit: downloads.nextAfter(file, wanted.start),
+    });
+    const answered = this.#fetchRun(file, wanted, run, { request, fill, send });
+    if (run.end > wanted.end) downloads.expect(file, run, parent !== undefined, answered);
+    return answered;
+  }
+
+  /** Requests a run, and returns its first slice. */
+  async #fetchRun(file: SlicedFile, wanted: ByteRange, run: ByteRange, how: SliceFetch): Promise<Fetched> {
+    const { request, fill } = how;
+    const { fetched, range } = await this.#fetchRange(file, run, how);
+    const { response } = fetched;
+    if (range.start === wanted.start && range.end === wanted.end)
+      return { ...fetched, response: asSlice(response) };
+    if (range.end < wanted.end) {
+      const body = Readable.from([await buffer(this.#completed(file, wanted, { fetched, range }, how))]);
+      return { ...fetched, response: asSlice({ ...response, body, length: wanted.end - wanted.start }) };
+    }
+    // If the origin ignores ranges, one response serves all slices that were requested together.
+    const open =
+      response.status === 200
+        ? this.downloads.with({ file, index: indexAt(wanted.start) }, request)
+        : undefined;
     const turn = open?.turnOf(wanted);
     if (turn) await turn;
-    const isAlike = open?.fetched.ticket.configHash === fill.ticket.configHash;
-    if (isAlike && open.reaches(wanted) && !open.isOutdated()) return cutSlice(open, wanted, fill);
+    if (open && fits(open, wanted, fill)) {
+      response.body.destroy();
+      return cutSlice(open, wanted, fill);
+    }
+    const download = this.downloads.open(file, fetched, { request, fill, start: wanted.start, isRun: true });
+    return cutSlice(download, wanted, fill);
+  }
+
+  /** Yields a slice from an origin that limits the length of its ranges. */
+  async *#completed(
+    file: SlicedFile,
+    wanted: ByteRange,
+    first: Part,
+    how: SliceFetch,
+  ): AsyncGenerator<Buffer> {
+    for (
+      let [part, at] = [first, wanted.start];
+      ;
+      part = await this.#fetchRange(file, { start: at, end: wanted.end }, how)
+    ) {
+      const { fetched, range } = part;
+      const { body, length } = fetched.response;
+      const end = Math.min(range.end, wanted.end);
+      try {
+        for await (const piece of forwardOnly(body, length)(at - range.start, end - range.start, false)) {
+          at += piece.length;
+          yield piece;
+        }
+      } catch (error) {
+        throw coded(error, 'ORIGIN_UNREACHABLE');
+      } finally {
+        body.destroy();
+      }
+      if (at === wanted.end) return;
+      if (at < end) throw new PresageError('ORIGIN_UNREACHABLE', 'the body ended early');
+    }
+  }
+
+  /** Returns a response of this version that contains the first byte of a range. */
+  async #fetchRange(file: SlicedFile, wanted: ByteRange, { request, fill, send }: SliceFetch): Promise<Part> {
     const sendRange = () => send([rangeField(wanted), ['if-range', file.validator]]);
     // Only clients take turns here, because background requests have their own pace.
     const fetched = await (fill.isOwnRequest
@@ -263,47 +345,15 @@ export class Slicer {
     // Reject an unshareable part: a client's address may get it a private version with the same validator.
     const isOwn = status < 300 && !isShareablePart(this.#context, request.resolved, response);
     const range = !isOwn && isVersion(response, file) ? rangeIn(response) : undefined;
-    if (range?.start === wanted.start && range.end === wanted.end)
-      return { ...fetched, response: asSlice(sized(response, range)) };
+    const isUsable = range !== undefined && range.start <= wanted.start && range.end > wanted.start;
     // Keep the file after a 404 or 410 to a background request. The origin may still serve it to clients.
     const isHidden = fill.isOwnRequest && (status === 404 || status === 410);
-    if (CONCLUSIVE.has(status) && !isHidden && !isOwn) this.retire(file, request.resolved);
-    // The origin has ignored the range. Cut the slice from its 200, so that responses in progress can finish.
-    if (range && status === 200)
-      return cutSlice(this.#open(file, fetched, request, fill, wanted.start), wanted, fill);
+    // An origin that ignores ranges retires the version too, but responses in progress finish from its 200.
+    if (CONCLUSIVE.has(status) && !isHidden && !isOwn && !(isUsable && status === 206))
+      this.retire(file, request.resolved);
+    if (isUsable) return { fetched: { ...fetched, response: sized(response, range) }, range };
     response.body.destroy();
     throw refusalOf(response);
-  }
-
-  #open(file: SlicedFile, fetched: Fetched, request: FillRequest, fill: Fill, start: number): Download {
-    const { requester } = request;
-    const { deps } = this.#context;
-    const { body } = fetched.response;
-    const range = rangeIn(fetched.response) ?? HEAD_RANGE;
-    const isClient = requester.hasQuotas !== undefined;
-    const owner = isClient ? requester : undefined;
-    const mayPause = this.#paused.policyFor(file, request, fetched.response);
-    const tags = surrogateKeysOf(fetched.response.headers);
-    const isOutdated = () => fill.isOutdated || deps.index.purgedSince(fetched.ticket, tags);
-    const download = new Download(
-      fetched,
-      Math.max(start, range.start),
-      { range, owner, mayPause, isOutdated },
-      deps.clock,
-    );
-    const id = idOf(file);
-    if (isClient && !this.downloadOf(requester, file)?.isOpen) this.#owned.set(requester, { id, download });
-    if (range.end - range.start > HEAD_BYTES) this.#downloads.set(id, download);
-    const forget = () => {
-      if (this.#downloads.get(id) === download) this.#downloads.delete(id);
-    };
-    if (!body.destroyed)
-      body.once('close', this.#context.sliceTurns.add(readerOf(requester, file), download));
-    body.once('close', () => {
-      if (body.readableEnded && download.hasUncutBytes) deps.clock.after(TAIL_MS, forget);
-      else forget();
-    });
-    return download;
   }
 }
 
@@ -344,6 +394,17 @@ function sizeToSlice(request: FillRequest, response: OriginResponse): number | u
   return firstOf(headers, 'accept-ranges')?.toLowerCase() === 'bytes' ? length : undefined;
 }
 
+/**
+ * Whether a file that its URL names by hash is checked in one piece. The hash may be that of its decoded bytes, and the
+ * credentials of its client may expire before the last slice.
+ */
+const staysWhole = ({ resolved }: FillRequest, { headers }: OriginResponse, size: number): boolean =>
+  namedHashOf(resolved.key) !== undefined &&
+  (size <= WHOLE_BYTES_MAX ||
+    codingOf(headers) !== 'identity' ||
+    resolved.signed ||
+    needsClient(resolved.effectiveRules.settings));
+
 /** Only a response in one piece can be sent in one write, or scanned for its parts. */
 const wholeMaxOf = ({ resolved }: FillRequest, { headers }: OriginResponse): number =>
   formatOf(resolved.path, headers) ? SLICE_BYTES : PIECE_BYTES;
@@ -358,10 +419,15 @@ const asWhole = (response: OriginResponse): OriginResponse => ({
 const bytesOf = ({ body }: OriginResponse): Promise<Buffer> =>
   buffer(body).catch((error) => Promise.reject(coded(error, 'ORIGIN_UNREACHABLE')));
 
-function cutSlice(download: Download, range: ByteRange, { ticket, waiters }: Fill): Fetched {
-  const { fetched, presentOwner } = download;
-  // Finish the slice for the owner even if its reader leaves, because the response will not have these bytes again.
-  if (presentOwner) waiters.add(presentOwner);
+const fits = (open: Download, range: ByteRange, { ticket }: Fill): boolean =>
+  open.fetched.ticket.configHash === ticket.configHash && open.reaches(range) && !open.isOutdated();
+
+function cutSlice(download: Download, range: ByteRange, fill: Fill): Fetched {
+  const { ticket, waiters } = fill;
+  fill.download = download;
+  const { fetched, attendance } = download;
+  // Finish the slice for the others even if its reader leaves, because the response will not have these bytes again.
+  if (attendance) waiters.add({ network: waiters.leader.network, signal: attendance });
   const body = download.cut(range, waiters);
   return {
     ...fetched,
@@ -372,9 +438,8 @@ function cutSlice(download: Download, range: ByteRange, { ticket, waiters }: Fil
   };
 }
 
-function asSlice(response: OriginResponse): OriginResponse {
-  const headers = response.headers.filter(([name]) => !OF_HEAD.test(name));
-  // The key names the version, so any constant is a strong validator. Older PoPs store no slice without one.
-  if (firstOf(headers, 'etag') === undefined) headers.push(['etag', '"slice"']);
-  return { ...response, status: 200, headers };
-}
+const asSlice = (response: OriginResponse): OriginResponse => ({
+  ...response,
+  status: 200,
+  headers: sliceFields(response.headers),
+});

@@ -4,6 +4,7 @@ import type { Piece } from '../../../../protocol/core/ports/extents.ts';
 import { isParticular, type PurgeFence } from '../../../../protocol/core/replica.ts';
 import {
   HEAD_BYTES,
+  indexAt,
   isSameVersion,
   SLICE_BYTES,
   type SlicedFile,
@@ -24,6 +25,7 @@ import { type BodyOffer, BodyReader, type Sources } from '../../origins/body-rea
 import { isVersion } from '../../origins/ranges.ts';
 import { forwardRead } from '../../proxy/reads.ts';
 import { type Fields, firstOf } from '../../semantics/fields.ts';
+import { requiredHashOf } from '../../semantics/named-content.ts';
 import { type ByteRange, rangeIn } from '../../semantics/ranges.ts';
 import { rangesToSend } from '../../semantics/requested-ranges.ts';
 import { originAsSource } from '../continued-reply.ts';
@@ -34,6 +36,7 @@ import { sharedRequest, withoutUnkeyed } from '../requests.ts';
 import { growingSizeOf } from '../url-records.ts';
 import { checkedRanges } from './checked-ranges.ts';
 import { JoinedRanges, RECENT_MS } from './joined-ranges.ts';
+import { ProvenRead } from './proven-read.ts';
 import { SliceReader } from './slice-reader.ts';
 
 // Large files are cached in slices, as with the `slice` module of nginx, so that a seek in a video does not fetch all
@@ -42,7 +45,7 @@ import { SliceReader } from './slice-reader.ts';
 //
 // A player requests 3 MiB from the middle of a film. The lookup finds the head, which names the version.
 // `slice-reader.ts` reads the slices of that range from the store, and fills the missing ones from peers or the origin
-// (`slicer.ts`).
+// (`slicer.ts`), with one request for each run of them (`runs.ts`).
 //
 // - Versions never mix. The key of a slice names its version, and the origin gets If-Range with each request for one.
 // - Only the head is revalidated, also for a client that may join ranges (`joined-ranges.ts`). A slice lives as long as its head.
@@ -87,13 +90,18 @@ export class Slices {
   }
 
   /** Returns the reply that a thread has begun `at` demand ms. Its body can be read from the end of the head on. */
-  rest(exchange: Exchange, { file, fields, isReusable, sentParts, fence }: BegunFile, at: number): Reply {
+  rest(
+    exchange: Exchange,
+    { file, fields, isReusable, sentParts, fence, configHash }: BegunFile,
+    at: number,
+  ): Reply {
     const context = this.#context;
     const source = { kind: 'hit', why: 'partial', isReusable } as const;
     const reader = this.#readerFor(exchange, { fields, source }, file, fence, at);
-    const first = offerOf(context, file, fields, reader, (start, end) => {
+    const first = offerOf(context, file, fields, reader, async function* (start, end) {
+      await reader.version.takeOver(configHash);
       if (exchange.bypass) throw new PresageError('CONTENT_FENCED', 'new rules keep the file from the cache');
-      return reader.read({ start, end });
+      yield* reader.read({ start, end });
     });
     function read(start = 0, end = file.size): AsyncIterable<Piece> {
       const checksum = new BodyChecksum();
@@ -119,24 +127,24 @@ export class Slices {
 
   /** Returns `undefined` if the file has changed, or if `only-if-cached` forbids a fetch. */
   async #replyOf(exchange: Exchange, head: Reply, file: SlicedFile): Promise<Reply | undefined> {
-    const context = this.#context;
-    const { slicer } = this.#fills;
+    const [context, fills] = [this.#context, this.#fills];
+    const { slicer } = fills;
     const { request, resolved, permit } = exchange;
     const { source } = head;
-    if (slicer.isRetired(file) && !slicer.downloadOf(permit, file)) return undefined;
+    if (slicer.isRetired(file) && !slicer.downloads.ownedBy(permit, file)) return undefined;
     const reader = this.#readerFor(exchange, head, file, source.stored?.replica.fence);
     if (!permit.signal.aborted) permit.signal.addEventListener('abort', context.deps.index.retain(file.key));
     const isFromStore = source.kind === 'hit' || source.kind === 'stale';
     const mayFetch = !request.directives.has('only-if-cached');
     const wanted = rangesToSend(request, head.fields, file.size, context.deps.clock.now());
-    if (source.stored && reader.isUnsure && (await reader.firstMissing(wanted)) !== undefined) {
+    if (source.stored && reader.version.isUnsure && (await reader.firstMissing(wanted)) !== undefined) {
       await context.deps.index.drop(resolved.key16, source.stored.replica.variant);
       return undefined;
     }
     if (mayFetch && source.stored && (await this.#hasChanged(exchange, source.stored, file)))
       return undefined;
     const checked = (range: ByteRange) => checkedRanges(range, !request.range);
-    if (request.lane === 'personal' && mayFetch && !slicer.downloadOf(permit, file)) {
+    if (request.lane === 'personal' && mayFetch && !slicer.downloads.ownedBy(permit, file)) {
       const isLacking = (await reader.firstLacking(wanted.flatMap(checked))) !== undefined;
       const passed = isLacking && (await this.#misses.passUnlessCrossing(exchange, head, file));
       if (passed) return passed;
@@ -170,26 +178,42 @@ export class Slices {
     const isRecent = now - (source.stored?.replica.receivedAt ?? now) < RECENT_MS;
     const mayMeetChange = !request.range && !isRecent && (isPartial || source.kind === 'peer');
     let hasBegun = false;
-    const first = offerOf(context, file, head.fields, reader, async function* (start, end) {
+    async function* fromSlices(
+      start: number,
+      end: number,
+      proven: ProvenRead | undefined,
+    ): AsyncGenerator<Piece> {
       // Open a missing slice before the first byte, so that a changed file shows while another reply can take over.
       const isLater = !isLong && (missing ?? 0) * SLICE_BYTES > start;
       // Prefer a slice that only the origin has, because one from another PoP would not reveal a change.
       const lacking = mayMeetChange ? await reader.firstLacking(checked({ start, end })) : undefined;
-      if (lacking !== undefined) await reader.testVersion(lacking);
-      else if (missing && (!request.range || isLater)) await reader.testVersion(missing);
-      for await (const piece of joined(head.body, reader, { start, end }, isPartial || needsSlices)) {
+      const tested = lacking ?? (!request.range || isLater ? missing : undefined);
+      // The first slice is opened anyway, and then begins a run.
+      if (tested !== undefined && tested > indexAt(start)) await reader.testVersion(tested, { start, end });
+      const opensFirst = isPartial || needsSlices || tested !== undefined;
+      for await (const piece of proven?.slices(head.body, reader) ??
+        joined(head.body, reader, { start, end }, opensFirst)) {
         hasBegun = true;
         yield piece;
       }
-    });
+      if (end - start === file.size && !proven) void slicer.twins.learn(resolved, file, head.fields, fills);
+    }
     /** If a slice fails after the first byte, the rest comes in one piece: from the client's own response, if that is open. */
     function read(start = 0, end = file.size): AsyncIterable<Piece> {
+      const named = end - start === file.size ? requiredHashOf(file) : undefined;
+      const proven =
+        named &&
+        new ProvenRead(file, slicer.proofs.begin(resolved.site.id, named, file), () =>
+          slicer.refute(file, resolved),
+        );
+      const first = offerOf(context, file, head.fields, reader, (from, to) => fromSlices(from, to, proven));
       const origin = originAsSource(context, exchange, first);
       let hasTriedOwn = false;
-      const own = () => (hasTriedOwn ? undefined : slicer.downloadOf(permit, file));
+      const own = () => (hasTriedOwn ? undefined : slicer.downloads.ownedBy(permit, file));
       const sources: Sources<Piece> = {
         pause: (ms, totalMs) => (own()?.isOpen ? Promise.resolve(true) : origin.pause(ms, totalMs)),
-        mayContinue({ data }) {
+        mayContinue({ code, data }) {
+          if (code === 'ORIGIN_CORRUPT') return false;
           // Before the first byte, prefer `fallback`, which can still forward the client's own request.
           hasBegun ||= own()?.isOpen === true || data.retryAfterMs !== undefined;
           return hasBegun && mayFetch && !permit.signal.aborted;
@@ -205,12 +229,13 @@ export class Slices {
       const mayLackSlices = isPartial || !isFromStore;
       const isMember = request.lane === 'personal' || request.lane === 'authorized';
       const isCompared = end - start === file.size || (mayLackSlices && isMember);
-      return new BodyReader(
+      const pieces = new BodyReader(
         first,
         { start, end },
         sources,
         isCompared ? new BodyChecksum() : undefined,
       ).read();
+      return proven ? proven.guard(pieces) : pieces;
     }
     const { stored, isReusable = false } = source;
     return {
@@ -218,6 +243,7 @@ export class Slices {
       status: 200,
       fields: head.fields.filter(([name]) => name !== 'content-range'),
       body: { size: file.size, read },
+      slices: (range) => reader.stored(range),
       source: {
         ...(isPartial ? { why: 'partial', stored, isReusable } : source),
         // Compute this late, because only the slices that were read show whether a peer or the origin was needed.
@@ -320,7 +346,8 @@ export class Slices {
         shareable: head.source.isReusable === true && !request.hasAuthorization && !signed,
       });
     const reading = fillFor(
-      request.range ? 'client' : 'download',
+      // A child has decided how far its own reader will go.
+      request.range && !(child && request.conditions.ifRange !== undefined) ? 'client' : 'download',
       this.#requestFor(exchange, head.fields, file),
       {
         skipsPeers: isParticular(file.variant),
@@ -356,7 +383,7 @@ const offerOf = (
   headers,
   length: size,
   receivedAt: deps.clock.now(),
-  readers: () => (reader.hasLostOrigin ? undefined : 'all'),
+  readers: () => (reader.version.hasLostOrigin ? undefined : 'all'),
   read,
 });
 

@@ -64,6 +64,9 @@ export const HEALTHY = {
   },
 } satisfies Record<string, Scenario>;
 
+/** The preset `wordpress` would take an unknown cookie for a login. */
+const WITHOUT_COOKIES = '[[rules]]\nlifetime = "10m"\nkey = { cookies = [] }';
+
 /** Sites with a wrong rule, by what a report must name. */
 export const MISTAKES = {
   'parameter page': {
@@ -73,17 +76,20 @@ export const MISTAKES = {
       crowd.random() < 0.2 ? `/list-${crowd.pick(6)}/?page=${1 + crowd.pick(6)}` : post(crowd),
   },
   'cookie member': {
+    toml: WITHOUT_COOKIES,
     application: ({ path, cookies: { member } }) =>
       member ? { body: `${path} of ${member}`, headers: { 'cache-control': 'private' } } : { body: path },
     equip: withCookie('member', 0.05, (luck) => `secret${luck}`),
   },
   'cookie lang': {
+    toml: WITHOUT_COOKIES,
     application: ({ path, cookies }, crowd) => ({
       body: `${path} ${nonce(crowd)} ${cookies.lang === 'de' ? 'Hallo' : 'Hello'}`,
     }),
     equip: withCookie('lang', 0.3, (luck) => (luck < 0.1 ? 'de' : 'en')),
   },
   'cookie plan': {
+    toml: WITHOUT_COOKIES,
     application: ({ path, cookies: { plan = 'free' } }) => ({ body: path, headers: { 'x-plan': plan } }),
     equip: withCookie('plan', 0.1, () => 'paid'),
   },
