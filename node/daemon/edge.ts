@@ -3,12 +3,12 @@ import type { ClientWrites } from '../../actors/invalidation/client-writes.ts';
 import type { Actors } from '../../actors/supervision/actors.ts';
 import { shareWithoutLifetime } from '../../protocol/admin/advice/advice.ts';
 import type { SiteRecord } from '../../protocol/admin/advice/ledger.ts';
-import type { SiteId } from '../../protocol/core/ids.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { sliceOf } from '../../protocol/core/slices.ts';
 import { COUNTED_PER_SECOND, Sampler } from '../../protocol/demand/sampler.ts';
 import { variantHash, variantId } from '../../protocol/replication/catalogue/versions.ts';
 import { resourceHosts } from '../../protocol/sites/resources.ts';
+import type { RouteId } from '../../protocol/sites/routes.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import { type EdgeDependencies, edgeOptions } from '../http/cache/context.ts';
@@ -157,7 +157,7 @@ export function createEdge(
     },
   });
   store.utility.onAnticipated = (key16) => void edge.refresher.resume(key16);
-  const originFailed = (site: SiteId) => parents.times.tell(site);
+  const originFailed = (route: RouteId) => parents.times.tell(route);
   edge.children = serveChildren({
     ...edge.forChildren,
     random: world.random,

@@ -14,7 +14,7 @@ import { Secrets, secretsDirectory } from '../http/origins/secrets.ts';
 import type { Io } from '../platform/io.ts';
 import type { OutgoingProxy } from '../platform/outgoing-proxy.ts';
 import { folderOutages } from './outages.ts';
-import { ProxyFaults } from './proxy-faults.ts';
+import { type Blame, ProxyFaults } from './proxy-faults.ts';
 
 /** How long a skipped origin stays a problem without a further failure, real ms. A spare one gets no requests. */
 const REPORTED_MS = 5 * 60_000;
@@ -36,7 +36,7 @@ export interface Origins {
   /** See `RehearsalDeps.openOrigin`. */
   openApart(): OriginClient;
   /** Returns the problems of the PoP with this name. */
-  problems(sites: readonly Site[], name: string): Problem[];
+  problems(sites: readonly Site[], name: string): Blame[];
 }
 
 /** Returns the limits that follow `http.originConnections`. Its default leaves half of the open files to clients and the store. */

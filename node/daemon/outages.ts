@@ -6,6 +6,7 @@ import { OUTAGE_ADVICE } from '../../protocol/sites/outages.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { FinishedRequest, RequestRecorder } from '../http/cache/observation.ts';
 import type { Failing, OriginHealth } from '../http/origins/health.ts';
+import type { Blame } from './proxy-faults.ts';
 
 /** What the clients of a site have got since its origins began to fail. */
 export interface Outage extends Failing {
@@ -46,17 +47,18 @@ export const folderOutages = (
   sites: readonly Site[],
   health: Pick<OriginHealth, 'failing'>,
   now: number,
-): Problem[] =>
+): Blame[] =>
   sites.flatMap((site) =>
     (site.folders ? routesOf(site) : []).flatMap((route) => {
       const failing = route.folder && health.failing(originsOf(site, route), 'certainly');
       if (!failing || now - failing.since < LASTING_MS) return [];
-      return problem(
+      const down = problem(
         'ORIGIN_DOWN',
         `the origin of the folder ${route.folder} of ${site.id} fails with ${failing.reason}`,
         'Check it with `presage doctor`, and do not purge the folder meanwhile.',
         site.id,
       );
+      return { ...down, servers: originsOf(site, route) };
     }),
   );
 

@@ -1,13 +1,16 @@
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import type { SiteId } from '../../protocol/core/ids.ts';
 import { type Problem, problem } from '../../protocol/core/problems.ts';
-import { fileRoutesOf, routesOf } from '../../protocol/sites/origins.ts';
+import { fileRoutesOf, mainOriginsOf, routesOf } from '../../protocol/sites/origins.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { SiteFailures } from '../admin/monitor/site-failures.ts';
 import { hostOf, type OutgoingProxy, type ProxyFault, portOf } from '../platform/outgoing-proxy.ts';
 
 const SERVERS_MAX = 4_096;
 const UNREACHED = ['ORIGIN_UNREACHABLE', 'ORIGIN_TIMEOUT'];
+
+/** A problem, and the servers that it blames, unless its code and subject tell them. */
+export type Blame = Problem & { readonly servers?: readonly string[] };
 
 interface Examined {
   readonly sites: Pick<Sites, 'ofId'>;
@@ -32,23 +35,24 @@ export class ProxyFaults {
   }
 
   /** Replaces the problems that blame an origin for a fault of the proxy with one for each such fault. */
-  attribute(problems: readonly Problem[], { sites, failures }: Examined): Problem[] {
-    if (this.#denied.size + this.#failed.size === 0) return [...problems];
+  attribute(problems: readonly Blame[], { sites, failures }: Examined): Problem[] {
     const unreached = failures
       .list()
       .flatMap(({ site, code = '' }) => (UNREACHED.includes(code) ? site : []));
     const causes = new Map<string, Problem>();
-    const others = problems.flatMap((one) => {
-      const fault = serversOf(one, sites, unreached)
+    const others = problems.flatMap(({ servers, ...one }) => {
+      const faults = (servers ?? serversOf(one, sites, unreached))
         .flatMap((server) => URL.parse(server) ?? [])
         .map((url) => `${hostOf(url)} ${portOf(url)}`)
-        .map((server) => this.#failed.get(server) ?? this.#denied.get(server))
-        .find(Boolean);
+        .map((server) => this.#failed.get(server) ?? this.#denied.get(server));
+      const fault = faults.find(Boolean);
       if (!fault) return one;
       const { what, remedy } = fault;
       causes.set(what, problem('PROXY_FAILING', what, remedy));
       // The site fails all the same, and `status` begins with that.
-      return one.code === 'SITE_FAILING' ? { ...one, what: `${one.what}, because ${what}`, remedy } : [];
+      if (one.code === 'SITE_FAILING') return { ...one, what: `${one.what}, because ${what}`, remedy };
+      // Another of its servers may be down by itself.
+      return faults.every(Boolean) ? [] : one;
     });
     return [...causes.values(), ...others];
   }
@@ -61,10 +65,8 @@ function serversOf(
   unreached: readonly string[],
 ): readonly string[] {
   if (code === 'ORIGIN_SKIPPED') return [subject];
-  const isOfSite =
-    code === 'ORIGIN_DOWN' ||
-    code === 'ORIGIN_CUT_OFF' ||
-    (code === 'SITE_FAILING' && unreached.includes(subject));
-  const site = isOfSite ? sites.ofId(subject as SiteId) : undefined;
-  return site ? [...routesOf(site), ...fileRoutesOf(site)].flatMap(({ origin }) => origin) : [];
+  const site = sites.ofId(subject as SiteId);
+  if (site && (code === 'ORIGIN_DOWN' || code === 'ORIGIN_CUT_OFF')) return mainOriginsOf(site);
+  const isUnreached = site && code === 'SITE_FAILING' && unreached.includes(subject);
+  return isUnreached ? [...routesOf(site), ...fileRoutesOf(site)].flatMap(({ origin }) => origin) : [];
 }

@@ -212,6 +212,7 @@ export class Edge {
   get forChildren(): Pick<ChildrenDeps, 'context' | 'fills' | 'quotas' | 'replyToChild' | 'replaced'> {
     return {
       ...this.core,
+      fills: this.fills,
       replyToChild: (exchange) => replyToChild(this.#parts, exchange),
       replaced: (exchange, reply, failure) => replaced(this.#parts, exchange, reply, failure),
     };

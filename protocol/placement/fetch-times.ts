@@ -25,16 +25,18 @@ export interface SourceTimes {
   readonly byteMs?: number;
 }
 
-/** How fast this PoP receives content from each other PoP and from the origin of each site. */
+/** How fast this PoP receives content from each other PoP and from the origins of each route. */
 export class FetchTimes {
   /** Returns the measured round trip to another PoP, ms. */
   roundTripTo: (pop: PopId) => number | undefined = () => undefined;
-  /** Whether the origins of a site fail at present. */
+  /** Whether the origins of a route fail at present. */
   isFailing: (site: SiteId) => boolean = () => false;
   readonly #sources = new BoundedMap<PopId | SiteId, SourceTimes>(SOURCES_MAX);
+  /** The route of each site that was last measured. It stands for a site that has only folders, as in a plan. */
+  readonly #lastRoutes = new BoundedMap<PopId | SiteId, PopId | SiteId>(SOURCES_MAX);
 
   of(source: PopId | SiteId): SourceTimes {
-    return this.#sources.get(source) ?? {};
+    return this.#sources.get(source) ?? this.#sources.get(this.#lastRoutes.get(source) ?? source) ?? {};
   }
 
   /** Describes a PoP by its pings, which stay current while it is not used. */
@@ -65,7 +67,8 @@ export class FetchTimes {
   }
 
   /** Records the time from a request to the first byte of the response, ms. */
-  firstByte(source: PopId | SiteId, ms: number): void {
+  firstByte(source: PopId | SiteId, ms: number, site?: SiteId): void {
+    if (site && site !== source) this.#lastRoutes.set(site, source);
     this.#record(source, 'firstByteMs', ms);
   }
 
@@ -87,7 +90,7 @@ export class FetchTimes {
   }
 
   #record(source: PopId | SiteId, field: keyof SourceTimes, newest: number): void {
-    const times = this.of(source);
+    const times = this.#sources.get(source) ?? {};
     const before = times[field] ?? newest;
     // Follow shorter times faster, or a handshake or a pause of this PoP would make a distant PoP look better than the
     // origin for long.

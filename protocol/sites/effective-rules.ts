@@ -14,7 +14,7 @@ import { hash32 } from '../core/math/rendezvous.ts';
 import { holdsForResponse, type Test, testsOf } from './conditions.ts';
 import { configHashOf, rewrittenHashes, withOwnHash } from './config-hash.ts';
 import { hostedFileAt } from './file-hosts.ts';
-import { expansionOf, namesFolder, withoutFolder } from './folders.ts';
+import { expansionOf, isFolderRedirect, namesFolder, withoutFolder } from './folders.ts';
 import {
   capturesOf,
   comparablePath,
@@ -296,12 +296,27 @@ function apply(site: RuledSite, host: string, path: string): EffectiveRules {
     );
     combinations.set(positions, effectiveRules);
   }
+  const redirect = site.folders && effectiveRules.matching.find(({ written }) => isFolderRedirect(written));
+  if (redirect) return withRedirect(effectiveRules, redirect, apply(site, host, `${path}/`));
   const { settings } = effectiveRules;
   if (settings.rewrite === undefined && !settings.fileHosts && !settings.publicUrl) return effectiveRules;
   const inner = withoutFolder(settings.folder, path);
   return settings.rewrite === undefined || hostedFileAt(settings, inner)
     ? withOwnHash(effectiveRules, inner)
     : withRewrite(effectiveRules, path);
+}
+
+/**
+ * Redirects the name of a folder, such as /a, for all clients that the rules admit to the folder. An allow list names only
+ * /a/*, and its `respond = false` must not cancel the redirect.
+ */
+function withRedirect(own: EffectiveRules, redirect: CompiledRule, ofFolder: EffectiveRules): EffectiveRules {
+  const [name = ''] = redirect.written.path ?? [];
+  const named = own.matching.filter(({ written }) => 'respond' in written && written.path?.includes(name));
+  const responders = [...named.filter((rule) => rule !== redirect), ...ofFolder.responders].map((rule) =>
+    rule.settings.respond && own.matching.includes(rule) ? rule : { ...redirect, tests: rule.tests },
+  );
+  return { ...own, responders: [...responders, redirect] };
 }
 
 /**

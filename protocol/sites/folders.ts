@@ -12,7 +12,8 @@ import { capturesOf, comparablePath } from './patterns.ts';
 // the preset in which */pool/* reads /debian/pool/* and /debian/*/pool/*. The origin gets /debian/pool/a.deb as
 // /pool/a.deb, and the paths in its responses get the folder back (`locations.ts`, `indexes.ts`).
 //
-// - The site's rules and settings come before the folder's preset, as on any site. The site's own preset does not apply.
+// - The site's rules and settings come before the folder's preset, as on any site. The site's own preset does not apply,
+//   nor do the parameters that it drops (`keying.ts`).
 // - What is meant for the site's origin, such as a password in `requestHeaders`, must not reach another. Such a setting
 //   comes only from a rule whose `path` names the folder.
 // - The rules of one folder mention no other, so adding a folder changes no config hash outside it.
@@ -66,6 +67,9 @@ export const isOfPreset = ({ preset }: Pick<Site, 'preset'>, rule: Rule): boolea
 /** Whether the `path` of a rule names a folder, or something in it. */
 export const namesFolder = ({ path = [] }: Rule, folder: string): boolean =>
   path.some((pattern) => pattern.startsWith(folder));
+
+/** Whether a rule leads from the name of a folder to the folder, as from /debian to /debian/. */
+export const isFolderRedirect = ({ name, location }: Rule): boolean => name === `folder${location}`;
 
 const expansions = new WeakMap<Folder, Expansion>();
 

@@ -17,6 +17,8 @@ const READINGS_MAX = 12;
 export interface Keying extends Normalization {
   /** Returns the test of `key.query` for the decoded names of parameters, if a rule sets it for a canonical path. */
   readonly queryRule?: (host: string, path: string) => ((name: string) => boolean) | undefined;
+  /** Returns what applies to a canonical path in place of these settings, if anything. */
+  readonly inFolder?: (path: string) => Normalization | undefined;
 }
 
 /** The rule that keeps every query as it is. */
@@ -121,7 +123,8 @@ export function requestedTarget(host: string, text: string, rule: Keying): Targe
   const spelled = DOT_SEGMENT.test(requested) ? resolved : requested;
   const parameters = mark < 0 ? [] : foreignParameters(target.slice(mark + 1));
   const isKept = mark < 0 ? undefined : rule.queryRule?.(host, resolved);
-  const kept = keptParameters(isKept ? parameters.filter((text) => isNamed(text, isKept)) : parameters, rule);
+  const named = isKept ? parameters.filter((text) => isNamed(text, isKept)) : parameters;
+  const kept = keptParameters(named, (mark >= 0 && rule.inFolder?.(resolved)) || rule);
   const path = withQuery(resolved, kept.map(normalisePercent));
   // Equal texts share their memory.
   const shared = (other: string): string => (other === path ? path : other);

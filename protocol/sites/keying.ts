@@ -1,12 +1,21 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { Site } from '../cluster/charter/charter.ts';
 import type { Rule } from '../cluster/charter/rule.ts';
 import { pairOf } from './conditions.ts';
 import { readingsOfCookie } from './cookies.ts';
 import { effectiveRulesOf, type RuledSite, rulesOf } from './effective-rules.ts';
+import { folderAt } from './folders.ts';
 import type { Keying } from './key.ts';
 import { covers, listed, patternOf, urlPatternOf } from './patterns.ts';
 
 export type KeyedSite = RuledSite & Pick<Site, 'normalise'>;
+
+/** The `normalise.dropParameters` of the presets. A signed site has them as if the operator had written them. */
+export const DROPPED_BY_PRESET: Readonly<Record<string, readonly string[]>> = {
+  hls: ['CMCD'],
+  vod: ['CMCD'],
+  wordpress: ['utm_*', 'gclid', 'fbclid'],
+};
 
 const keyings = new WeakMap<KeyedSite, Keying>();
 
@@ -20,7 +29,14 @@ export function keyingOf(site: KeyedSite): Keying {
       const list = names && listed(names, urlPatternOf);
       return list && ((name) => covers(list, name));
     };
-    keying = queryRulesOf(site).length > 0 ? { ...site.normalise, queryRule } : site.normalise;
+    const { normalise, preset, folders } = site;
+    const isOfPreset = isDeepStrictEqual(normalise.dropParameters, DROPPED_BY_PRESET[preset?.name ?? '']);
+    const inFolder = (path: string) => folderAt(site, path) && { ...normalise, dropParameters: [] };
+    keying = {
+      ...normalise,
+      ...(queryRulesOf(site).length > 0 && { queryRule }),
+      ...(folders && isOfPreset && { inFolder }),
+    };
     keyings.set(site, keying);
   }
   return keying;

@@ -1,9 +1,10 @@
-import type { Key16, PopId, SiteId } from '../../../protocol/core/ids.ts';
+import type { Key16, PopId } from '../../../protocol/core/ids.ts';
 import type { Problem } from '../../../protocol/core/problems.ts';
 import type { ArrivingReplica, NamedPop, Replica, ReplicaSource } from '../../../protocol/core/replica.ts';
 import type { FetchSource } from '../../../protocol/placement/miss-cost.ts';
 import type { ChildRequest, Stripped } from '../../../protocol/replication/parent-messages.ts';
 import type { Audits } from '../../../protocol/replication/provenance/audits.ts';
+import type { RouteId } from '../../../protocol/sites/routes.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { Signal } from '../messages/cancellation.ts';
@@ -154,10 +155,18 @@ export interface LeavingRequest {
 export interface ParentFinder {
   /** Names the parents that are skipped because the origin fails them. */
   problems(): Problem[];
-  /** Returns `undefined` if a request should go directly. One that `isDirect` does, unless this PoP cannot reach the origin. */
-  routeFor(request: LeavingRequest, use: PeerUse, isDirect: boolean): ParentRoute | undefined;
+  /**
+   * Returns `undefined` if a request should go directly. One that `isDirect` does, unless this PoP cannot reach the origin.
+   * `isCutOff` says that this very request has got no connection to it.
+   */
+  routeFor(
+    request: LeavingRequest,
+    use: PeerUse,
+    isDirect: boolean,
+    isCutOff?: boolean,
+  ): ParentRoute | undefined;
   /** Returns the time that the first parent adds to an average miss of a site. */
   detourMs(site: Resolved['site']): number;
   /** Reports how the origin has answered a direct request. A timeout counts as 504. */
-  measured(site: SiteId, status: number, firstByteMs: number): void;
+  measured(route: RouteId, status: number, firstByteMs: number): void;
 }

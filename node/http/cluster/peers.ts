@@ -9,6 +9,8 @@ import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { Location } from '../../../protocol/placement/location.ts';
 import { type FetchSource, sourceOfMiss } from '../../../protocol/placement/miss-cost.ts';
 import type { Audience } from '../../../protocol/sites/audience.ts';
+import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
+import { routeOf } from '../../../protocol/sites/routes.ts';
 import type { Pull, Puller } from '../../p2p/replication/puller.ts';
 import type { PeerFill } from '../cache/cluster.ts';
 import { headersForParent } from '../fills/requests.ts';
@@ -73,7 +75,12 @@ export class PeerSources implements PeerFill {
       site,
       options,
       request: { key16, ...options, silent: (pop) => void silent.add(pop) },
-      origin: options.otherwise ?? fetchTimes.origin(site.id, site.originPrice),
+      origin:
+        options.otherwise ??
+        fetchTimes.origin(
+          routeOf({ site, effectiveRules: effectiveRulesOfKey(site, key) }),
+          site.originPrice,
+        ),
       prefersPeers: !options.endsAtParent && (site.shield === 'home' || options.use !== 'if-faster'),
       reachable: () => allowed.filter((pop) => !silent.has(pop)),
     };

@@ -11,6 +11,12 @@ import { type Fields, firstOf } from '../semantics/fields.ts';
 /** Headers that would make an error or overflow redirect of this PoP last in a cache, or unreadable. */
 const NOT_FOR_ERRORS =
   /(?:cache|surrogate|edge)-control$|^(?:(?:x-accel-)?expires|pragma|etag|last-modified|content-(?:type|encoding|disposition))$/;
+/** Headers that affect the whole host. Only a rule may set them in a folder, whose origin has just a part of it. */
+const NOT_FROM_FOLDERS = {
+  'alt-svc': false,
+  'clear-site-data': false,
+  'strict-transport-security': false,
+} as const;
 
 /** Returns the word that nginx has for a source. A response from a peer has not cost the origin anything. */
 function cacheWordOf({ kind, why }: Source): string | undefined {
@@ -44,7 +50,8 @@ export function changesFor(
   request: EdgeRequest | undefined,
   pop: string,
 ): Settings['responseHeaders'] {
-  const all = responseHeadersFor(reply, effectiveRules);
+  const ruled = responseHeadersFor(reply, effectiveRules);
+  const all = effectiveRules.settings.folder ? { ...NOT_FROM_FOLDERS, ...ruled } : ruled;
   const responseHeaders =
     all && (reply.source.error || reply.source.isOverflow)
       ? Object.fromEntries(Object.entries(all).filter(([name]) => !NOT_FOR_ERRORS.test(name)))

@@ -5,6 +5,7 @@ import { exceeds } from '../../../protocol/core/ports/metrics.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { isParticular, type Replica } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
+import { routeOf } from '../../../protocol/sites/routes.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { bodyIdOf, type Fetched } from '../cache/stored-response.ts';
@@ -156,7 +157,7 @@ export class FillWriter {
     if (!response.length) this.backlog.add(body.length, fill.done);
     if (!writer) return aborted;
     if (!isPaced && !parent)
-      fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);
+      fetchTimes.transfer(routeOf(resolved), body.length, clock.monotonic() - startedAt);
     if (beforeStore && body.fitsMemory) await beforeStore({ headers, read: () => bytesOf(body.read()) });
     const batch = awaitBatch?.();
     // Store at once if many bodies wait. A full backlog would keep further ones out of the store.

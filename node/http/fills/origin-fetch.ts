@@ -5,6 +5,7 @@ import { sliceOf } from '../../../protocol/core/slices.ts';
 import { hostedFileAt } from '../../../protocol/sites/file-hosts.ts';
 import { presetOf } from '../../../protocol/sites/folders.ts';
 import { asksAlike } from '../../../protocol/sites/periods.ts';
+import { routeOf } from '../../../protocol/sites/routes.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
@@ -101,9 +102,9 @@ async function fetchOnce(
     });
     const ms = clock.monotonic() - startedAt;
     // Do not time a refusal. It comes quickly, and would make the refused PoP seem the nearest.
-    if (!isRefusal(response.status)) fetchTimes.firstByte(site.id, ms);
+    if (!isRefusal(response.status)) fetchTimes.firstByte(routeOf(resolved), ms, site.id);
     // Report the time without the handshake, or this PoP would pick a parent and never measure a warm connection.
-    cluster?.parents?.measured(site.id, response.status, response.firstByteMs ?? ms);
+    cluster?.parents?.measured(routeOf(resolved), response.status, response.firstByteMs ?? ms);
     return {
       ticket: how.ticket,
       response: noted(request, ruled.path, keyed(deps.index, request, response, how.stored)),
@@ -112,7 +113,7 @@ async function fetchOnce(
     };
   } catch (error) {
     if (codeOf(error) === 'ORIGIN_TIMEOUT')
-      cluster?.parents?.measured(site.id, 504, clock.monotonic() - startedAt);
+      cluster?.parents?.measured(routeOf(resolved), 504, clock.monotonic() - startedAt);
     throw error;
   }
 }

@@ -5,12 +5,14 @@ import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { arrived, type Replica } from '../../../protocol/core/replica.ts';
 import { sliceKey, sliceOf } from '../../../protocol/core/slices.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
+import { routeOf } from '../../../protocol/sites/routes.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { HedgedPull, ParentRoute, PeerFill, PeerUse } from '../cache/cluster.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { freshen, withStoredBody } from '../cache/freshen.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import { during } from '../messages/stopwatch.ts';
+import { wasUnsent } from '../origins/failures.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { isRegistryManifest } from '../semantics/named-content.ts';
 import { parseRanges } from '../semantics/ranges.ts';
@@ -76,13 +78,13 @@ export class Upstream {
   }
 
   /** Returns the way through a parent, unless a fill should go directly. */
-  routeOf(request: FillRequest): ParentRoute | undefined {
+  routeOf(request: FillRequest, isCutOff = false): ParentRoute | undefined {
     const { cluster } = this.#context.deps;
     const use = peerUseOf(request.isDirect ? { ...request, skipsPeers: false } : request);
     if (!use || !cluster?.hasPeers() || !mayUseParent(request)) return undefined;
     // Use no parent for a background request during the origin's pause, which it would circumvent.
     if (turnOf(request) && this.#context.background.of(request.resolved).pausedMs > 0) return undefined;
-    return cluster.parents?.routeFor(request, use, request.isDirect || request.uncollapsed);
+    return cluster.parents?.routeFor(request, use, request.isDirect || request.uncollapsed, isCutOff);
   }
 
   /**
@@ -115,7 +117,7 @@ export class Upstream {
       if (stored.fresh(demand.now()) || request.isBackground)
         void found.stored.then((replica) => this.#auditor.sample(request, replica));
       // The client's request must go to the origin anyway, so it also serves as the audit, unless it needs a parent.
-      else if (!fetchTimes.isFailing(found.replica.site))
+      else if (!fetchTimes.isFailing(routeOf(request.resolved)))
         isAudit = cluster?.audits?.selects(found.replica.site, stored.lifetimeMs) ?? false;
       if (stored.fresh(demand.now()) && stored.validity(index) !== 'unconfirmed')
         return { ...found, kind: 'stored', how: 'peer' };
@@ -290,11 +292,13 @@ export class Upstream {
     const send = (fields: Fields) => {
       if (fill.result)
         return Promise.reject(new PresageError('CONTENT_MISSING', 'a peer has delivered first'));
-      const isDirect = conditions.length > 0 && !deps.fetchTimes.isFailing(request.resolved.site.id);
+      const isDirect = conditions.length > 0 && !deps.fetchTimes.isFailing(routeOf(request.resolved));
       const route = isDirect || request.purpose === 'refresh' ? undefined : fill.route();
       return route
         ? this.#sendBy(route, request, fields, fill)
-        : this.#send(request, [...conditions, ...fields], fill);
+        : this.#send(request, [...conditions, ...fields], fill).catch((error) =>
+            this.#sendAround(coded(error), request, fields, fill),
+          );
     };
     if (slice) return this.#parts.slicer.fetchSlice(slice, request, fill, send);
     if (request.ownRange) return this.#parts.slicer.fetchOwnRange(request, request.ownRange, send);
@@ -304,6 +308,15 @@ export class Upstream {
         method === 'GET' && !stored ? send([]) : this.#send(request, [], fill, method),
       );
     return send([]);
+  }
+
+  /** Asks a parent after this PoP has got no connection to the origin. Another PoP may have a way. */
+  async #sendAround(error: PresageError, request: FillRequest, fields: Fields, fill: Fill): Promise<Fetched> {
+    const isCutOff = error.code !== 'ORIGIN_BUSY' && wasUnsent(error) && request.purpose !== 'refresh';
+    const route = isCutOff && this.routeOf(request, true);
+    const fetched = route && (await this.#throughParent(route, request, fields, fill).catch(() => undefined));
+    if (!fetched) throw error;
+    return fetched;
   }
 
   async #sendBy(route: ParentRoute, request: FillRequest, fields: Fields, fill: Fill): Promise<Fetched> {

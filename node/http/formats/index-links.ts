@@ -69,12 +69,11 @@ export function pageEditor(relink: Relink): LinkEditor {
 /** A string, a sign of the structure, or anything between them. */
 const OF_JSON = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\]:,]|[^"{}[\]:,]+/sy;
 
-/** Edits the strings at a `path` of keys in JSON, such as `files.url`, `versions.*.dist` or `dl|api`. Lists do not count in it. */
-export function jsonEditor(path: string, relink: Relink): LinkEditor {
-  const wanted = path
-    .split('.')
-    .map((names) => (names === '*' ? undefined : names.split('|').map((key) => `"${key}"`)));
-  /** The current key of each open object, as far as `path` reaches. */
+/** Edits the strings at some paths of keys in JSON, such as `files.url` or `versions.*.dist`. Lists do not count in them. */
+export function jsonEditor(paths: readonly string[], relink: Relink): LinkEditor {
+  const wanted = paths.map((path) => path.split('.').map((key) => (key === '*' ? undefined : `"${key}"`)));
+  const depthMax = Math.max(...wanted.map(({ length }) => length));
+  /** The current key of each open object, as far as the paths reach. */
   const keys: (string | undefined)[] = [];
   let [depth, last, isValue] = [0, '', false];
   return byTokens(OF_JSON, (token) => {
@@ -82,8 +81,7 @@ export function jsonEditor(path: string, relink: Relink): LinkEditor {
       last = token;
       const isWanted =
         isValue &&
-        depth === wanted.length &&
-        wanted.every((names, at) => names?.includes(keys[at] ?? '') ?? true);
+        wanted.some((path) => depth === path.length && path.every((key, at) => !key || key === keys[at]));
       // Unescape `\/`, because some encoders escape each slash.
       const link = isWanted
         ? relink(token.slice(1, -1).replace(/\\(.)/gs, (all, char) => (char === '/' ? char : all)))
@@ -92,7 +90,7 @@ export function jsonEditor(path: string, relink: Relink): LinkEditor {
     }
     if (token === '{') depth += 1;
     else if (token === '}') depth -= 1;
-    else if (token === ':' && depth >= 1 && depth <= wanted.length) keys[depth - 1] = last;
+    else if (token === ':' && depth >= 1 && depth <= depthMax) keys[depth - 1] = last;
     if (/^[{}[\]:,]/.test(token)) isValue = token === ':';
     return token;
   });

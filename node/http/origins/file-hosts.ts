@@ -39,6 +39,8 @@ async function fetchFile(
     path: target,
     headers: anonymous(request),
     signIn: undefined,
+    // The links of its hints would be resolved against this site.
+    interim: undefined,
     settings: {
       originHost: OWN_HOST,
       ...(follow && { follow }),

@@ -2,7 +2,7 @@ import { hostedPathOf } from '../../../protocol/sites/file-hosts.ts';
 import { withFolder } from '../../../protocol/sites/folders.ts';
 import type { Relink } from '../formats/index-links.ts';
 import { type Attempt, attemptAt, type Routed } from './attempt.ts';
-import { FROM_ROOT, isInternal, isOfSite, isPublicPath, targetAbove } from './locations.ts';
+import { FROM_ROOT, isInternal, isOfSite, targetAbove } from './locations.ts';
 
 // The origin of a folder believes that it has the whole host. Its link /packages/a.whl must become /pypi/packages/a.whl,
 // and so must one that it has built from its own name or from the client's Host. A link that leaves the origin's base path
@@ -26,10 +26,9 @@ export function folderLinks(request: Routed): FolderLinks {
     if (!settings.folder) return undefined;
     const [, authority, stated] = FROM_ROOT.exec(link) ?? [];
     const server = serverOf(authority);
-    const isSite = server !== null && isOfSite(server, first);
-    if (authority && !isSite && !(server && isInternal(server, first))) return undefined;
+    if (authority && !(server && (isOfSite(server, first) || isInternal(server, first)))) return undefined;
     const target = stated === undefined ? targetAbove(link, first) : stated.replace(/^(?!\/)/, '/');
-    if (target === undefined || (isSite && isPublicPath(target, first.basePath, settings))) return undefined;
+    if (target === undefined) return undefined;
     const base = attempts.find(({ basePath }) => `${target}/`.startsWith(`${basePath}/`))?.basePath;
     if (base !== undefined) return withFolder(settings.folder, target.slice(base.length));
     return authority

@@ -1,4 +1,3 @@
-import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { checkReadings } from '../../../protocol/sites/ambiguous-paths.ts';
 import {
@@ -10,7 +9,7 @@ import {
 import { withFolder } from '../../../protocol/sites/folders.ts';
 import { escapeBytes, hostName, requestedTarget, VERBATIM } from '../../../protocol/sites/key.ts';
 import { pathBeforeRewrite } from '../../../protocol/sites/rewrites.ts';
-import { firstOf } from '../semantics/fields.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
 import { type Attempt, isRepeatable, type Send, withField } from './attempt.ts';
 
@@ -20,6 +19,7 @@ type Translation = (value: string, attempt: Attempt) => string;
 export const FROM_ROOT = /^((?:https?:)?\/\/[^/?#\\]*|(?=\/))(.*)$/is;
 
 const LINKED = /((?:^|,)\s*<)([^<>]*)/g;
+const withCookiePath = within(/(;\s*path=)(\/[^;\s]*)/gi, cookiePath);
 
 /** The headers that send a client to a URL. */
 const OF_LOCATIONS = new Map<string, Translation>([
@@ -31,7 +31,8 @@ const OF_LOCATIONS = new Map<string, Translation>([
 const OF_PATHS = new Map<string, Translation>([
   ...OF_LOCATIONS,
   ['link', within(LINKED, withClientPath)],
-  ['set-cookie', within(/(;\s*path=)(\/[^;\s]*)/gi, cookiePath)],
+  // Browsers accept a `__Host-` cookie only with the path `/`.
+  ['set-cookie', (value, attempt) => (/^\s*__host-/i.test(value) ? value : withCookiePath(value, attempt))],
 ]);
 /** A registry links to the next page of a list, and ECR does so with its own host. */
 const OF_REGISTRIES = new Map<string, Translation>([...OF_PATHS, ['link', within(LINKED, clientReference)]]);
@@ -39,15 +40,25 @@ const OF_REGISTRIES = new Map<string, Translation>([...OF_PATHS, ['link', within
 /** Translates the URLs in headers between the client's address and paths, and those of the origin. */
 export const withClientLocations =
   (send: Send): Send =>
-  (attempt) =>
-    send(isRepeatable(attempt) ? attempt : withOriginDestination(attempt)).then((response) => {
-      const translations = translationsFor(attempt);
-      if (!response.headers.some(([name]) => translations.has(name))) return response;
-      const headers = response.headers.map(
-        ([name, value]) => [name, translations.get(name)?.(value, attempt) ?? value] as const,
-      );
-      return { ...response, headers };
+  (attempt) => {
+    const { interim } = attempt;
+    const addressed = isRepeatable(attempt) ? attempt : withOriginDestination(attempt);
+    const sent: Attempt =
+      interim && movesPaths(attempt)
+        ? { ...addressed, interim: (status, hints) => interim(status, translated(hints, attempt)) }
+        : addressed;
+    return send(sent).then((response) => {
+      const headers = translated(response.headers, attempt);
+      return headers === response.headers ? response : { ...response, headers };
     });
+  };
+
+function translated(headers: Fields, attempt: Attempt): Fields {
+  const translations = translationsFor(attempt);
+  return headers.some(([name]) => translations.has(name))
+    ? headers.map(([name, value]) => [name, translations.get(name)?.(value, attempt) ?? value])
+    : headers;
+}
 
 /** Whether the origin has other paths than the client. */
 const movesPaths = ({ basePath, settings }: Attempt): boolean =>
@@ -96,7 +107,7 @@ export function targetAbove(reference: string, { path, basePath }: Attempt): str
 
 /** Translates the path of a reference that has no host, or one of the site. */
 function withClientPath(reference: string, attempt: Attempt): string {
-  const { site, server, clientHost, basePath, settings } = attempt;
+  const { site, server, clientHost } = attempt;
   const [, authority, rest = ''] = FROM_ROOT.exec(reference) ?? [];
   if (authority === undefined || !movesPaths(attempt)) return reference;
   if (authority === '') {
@@ -105,7 +116,7 @@ function withClientPath(reference: string, attempt: Attempt): string {
     return path === undefined || /^\/[/\\]/.test(path) ? reference : path;
   }
   const url = URL.parse(authority, server.url);
-  if (!url || !isOfSite(url, attempt) || isPublicPath(rest, basePath, settings)) return reference;
+  if (!url || !isOfSite(url, attempt)) return reference;
   const path = clientTarget(rest, url.host, attempt);
   return path !== undefined && hasSameOrigin(effectiveRulesOf(site, url.host, path), attempt)
     ? authority + path
@@ -164,10 +175,6 @@ function withOriginDestination(attempt: Attempt): Attempt {
 const hasSameOrigin = ({ settings }: EffectiveRules, attempt: Attempt): boolean =>
   attempt.origins.includes(settings.origin?.[0] ?? attempt.site.origin) &&
   settings.folder?.path === attempt.settings.folder?.path;
-
-/** Whether a URL of the site already has the folder, because the origin has been told its public URL. */
-export const isPublicPath = (path: string, basePath: string, { folder }: Settings): boolean =>
-  folder !== undefined && basePath === '' && `${path}/`.startsWith(folder.path);
 
 /** Whether a URL has the client's host, or another one that the site names in full. */
 export function isOfSite({ hostname, port }: URL, { site, clientHost }: Attempt): boolean {

@@ -80,7 +80,7 @@ export class Extent {
 export type Piece = Uint8Array | Extent;
 
 /** Yields a body as bytes, for a reader that has to look at them. */
-export async function* bytesOf(pieces: AsyncIterable<Piece>): AsyncGenerator<Uint8Array> {
+export async function* bytesOf(pieces: AsyncIterable<Piece> | Iterable<Piece>): AsyncGenerator<Uint8Array> {
   for await (const piece of pieces) {
     if (piece instanceof Extent) yield* piece.bytes();
     else yield piece;

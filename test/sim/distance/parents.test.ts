@@ -1,11 +1,17 @@
 import { afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import { readSite } from '../../../node/cluster/site-toml.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { SLICE_BYTES, sliceKey } from '../../../protocol/core/slices.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
-import { DistantCluster, FAR, NEAR, NEIGHBOR, OCEAN_MS, ORIGIN_MS } from './world.ts';
+import { DistantCluster, FAR, FOLDER_HOST, NEAR, NEIGHBOR, OCEAN_MS, ORIGIN_MS } from './world.ts';
 
 const SIZE = 100_000;
+const FOLDERS = readSite({
+  id: 'a',
+  hosts: ['h'],
+  folders: [{ path: '/b/', origin: `http://${FOLDER_HOST}/b/` }],
+}).folders!;
 
 let cluster: DistantCluster;
 afterEach(() => cluster.stop());
@@ -297,6 +303,14 @@ describe('A parent', () => {
     for (const client of [FAR, NEIGHBOR, NEAR])
       for (const path of [`/a/${client}~100`, `/films/${client}~500000.mp4`])
         expect(await cluster.get(path, client)).toMatchObject([{ isWhole: true }]);
+  });
+
+  it('serves a folder whose origin one PoP cannot reach, while that of the site works', async () => {
+    await start({ folders: FOLDERS });
+    cluster.origin.refusedAtFolder = [NEAR];
+    for (let file = 0; file < 20; file++)
+      for (const path of [`/a/${file}~100`, `/b/${file}~100`])
+        expect(await cluster.get(path, NEAR), path).toMatchObject([{ isWhole: true }]);
   });
 
   it.each([

@@ -22,6 +22,7 @@ export const [NEAR, FAR, NEIGHBOR] = [0, 1, 2];
 export const ORIGIN_MS = [50, 200, 200];
 export const OCEAN_MS = 180;
 export const NEIGHBOR_MS = 40;
+export const FOLDER_HOST = 'folder.test';
 /** Part of the time to the first byte that the origin takes itself, ms. */
 const THINK_MS = 30;
 const FIRST_WINDOW_BYTES = 14_480;
@@ -73,6 +74,8 @@ export class DistantCluster {
     pieceMs: 10,
     /** The PoPs that cannot reach it. */
     cutOff: [] as number[],
+    /** The PoPs whose connections it refuses under the name `FOLDER_HOST`. */
+    refusedAtFolder: [] as number[],
     /** Whether a request is allowed. Others get 404. */
     admits: (_headers: ReadonlyMap<string, string>, _pop: number): boolean => true,
     /** What goes wrong with a request: a late head, another status, or a long pause before the second piece. */
@@ -140,7 +143,12 @@ export class DistantCluster {
       sent?.(to, protocol, bytes, true);
       return bytes;
     };
-    const origin = new VirtualServer(clock, (asked) => this.origin.handler?.(asked) ?? this.#reply(asked));
+    const handler: Handler = (asked) => this.origin.handler?.(asked) ?? this.#reply(asked);
+    const server = new VirtualServer(clock, handler);
+    const ofFolder = new VirtualServer(clock, handler, {
+      state: (pop) => (this.origin.refusedAtFolder.includes(pop) ? 'refusing' : 'up'),
+    });
+    const origin = { serverAt: (host: string) => (host === FOLDER_HOST ? ofFolder : server) };
     const work = new SharedWork();
     const charter = {
       ...charterOf(SUMMARY_MS, 1, site),

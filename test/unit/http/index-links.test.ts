@@ -23,7 +23,7 @@ const edit = (editor: LinkEditor, ...pieces: string[]) =>
 describe('The links of an index', () => {
   it.each([
     ['HTML', PAGE, () => pageEditor(relink)],
-    ['JSON', PROJECT, () => jsonEditor('files.url', relink)],
+    ['JSON', PROJECT, () => jsonEditor(['files.url'], relink)],
   ])('are all that changes in %s, wherever its pieces end', (_, text, editor) => {
     const [before, after] = [spelled(text, 'https://files.test'), spelled(text, '/_files/files.test')];
     expect(edit(editor(), ...before)).toBe(after);
@@ -50,14 +50,14 @@ describe('The links of an index', () => {
     const parts = fc.array(fc.constantFrom(...signs, '</script', '{', '}', ':', '"dl"'), { size: 'medium' });
     fc.assert(
       fc.property(parts, (pieces) => {
-        for (const editor of [() => pageEditor(relink), () => jsonEditor('dl', relink)])
+        for (const editor of [() => pageEditor(relink), () => jsonEditor(['dl'], relink)])
           expect(edit(editor(), ...pieces.join(''))).toBe(edit(editor(), pieces.join('')));
       }),
     );
   });
 
   it('may have escaped slashes, and stay under a base', () => {
-    expect(edit(jsonEditor('dl', relink), '{"dl":"https:\\/\\/files.test\\/c"}')).toBe(
+    expect(edit(jsonEditor(['dl'], relink), '{"dl":"https:\\/\\/files.test\\/c"}')).toBe(
       '{"dl":"/_files/files.test/c"}',
     );
     const page = '<base href="https://other.test/"><a href="https://files.test/a">';

@@ -44,13 +44,16 @@ function begin(length: number) {
     } as unknown as ParentLinkDeps,
   );
   const request = () => {
-    const response = link.request({} as ChildRequest, {
-      place: link.places.take('')!,
-      pauseMs: 120_000,
-      interim: () => undefined,
-      waited: () => undefined,
-      reliesOn: () => events.push('sources'),
-    });
+    const response = link.request(
+      { request: {} as ChildRequest },
+      {
+        place: link.places.take('')!,
+        pauseMs: 120_000,
+        interim: () => undefined,
+        waited: () => undefined,
+        reliesOn: () => events.push('sources'),
+      },
+    );
     const { call, options, reply } = calls.at(-1)!;
     const onCall = (part: ParentPart) => options.onPart?.(Buffer.concat(encodePart(part)));
     const onLink = (bytes: Buffer) => links[0]?.receiver.received(call.id, { kind: 'piece', bytes });

@@ -9,6 +9,8 @@ import { presetProblems } from '../../../node/cluster/outdated-presets.ts';
 import { presetNames } from '../../../node/cluster/presets.ts';
 import { standaloneGenesis } from '../../../node/cluster/standalone.ts';
 import { folderOutages } from '../../../node/daemon/outages.ts';
+import { changesFor } from '../../../node/http/delivery/ruled-fields.ts';
+import { resolvedKey } from '../../../node/http/fills/requests.ts';
 import { canarySites } from '../../../protocol/admin/canary/canary-sites.ts';
 import { prefetchesFromOrigin, type Site } from '../../../protocol/cluster/charter/charter.ts';
 import { draftOf, encodeCharter, openDraft } from '../../../protocol/cluster/charter/document.ts';
@@ -18,8 +20,9 @@ import { actionOf } from '../../../protocol/sites/actions.ts';
 import { deciderOf, effectiveRulesOf, originTargetOf } from '../../../protocol/sites/effective-rules.ts';
 import { isOfPreset } from '../../../protocol/sites/folders.ts';
 import { requestedTarget } from '../../../protocol/sites/key.ts';
-import { keyingOf } from '../../../protocol/sites/keying.ts';
+import { DROPPED_BY_PRESET, keyingOf } from '../../../protocol/sites/keying.ts';
 import { SitePeriods } from '../../../protocol/sites/periods.ts';
+import { routeNamed, routeOf } from '../../../protocol/sites/routes.ts';
 import { newBindings } from '../../../protocol/sites/secret-bindings.ts';
 import { siteWarnings } from '../../../protocol/sites/warnings.ts';
 import { isWatched, watchIntervalOf } from '../../../protocol/sites/watching.ts';
@@ -169,10 +172,53 @@ describe('A folder', () => {
     const rules = [
       { path: ['/'], respond: 200, body: 'a mirror' },
       { path: ['/own/*'], origin: 'http://own' },
-      ...(status === 301 ? [] : [{ from: ['10.0.0.0/8'], respond: false }, { respond: 403 }]),
+      { from: ['10.0.0.0/8'], respond: false },
+      { respond: 403 },
     ];
     const action = actionOf(effectiveRulesOf(siteOf({ folders: [DEBIAN], rules }), 'h', path), GET);
     expect(action?.kind === 'respond' ? action.status : undefined).toBe(status);
+  });
+
+  it.each([
+    ['10.0.0.1', 301],
+    ['11.0.0.1', 403],
+  ])('redirects its name for those whom an allow list admits to it: %s', (address, status) => {
+    const rules = [{ path: ['/debian/*'], from: ['10.0.0.0/8'], respond: false }, { respond: 403 }];
+    const effective = effectiveRulesOf(siteOf({ folders: [DEBIAN], rules }), 'h', '/debian');
+    expect(actionOf(effective, { ...GET, address })).toMatchObject({ status });
+  });
+
+  it.each(presetNames())("gets the parameters that the site's preset %s drops", (preset) => {
+    const site = siteOf({ origin: 'http://www', preset, folders: [DEBIAN] });
+    expect(DROPPED_BY_PRESET[preset] ?? []).toEqual(site.normalise.dropParameters);
+    const target = '/debian/a?CMCD=1&gclid=2';
+    expect(requestedTarget('h', target, keyingOf(site)).path).toBe(target);
+  });
+
+  it('cannot set a header for the whole host, unless a rule does', () => {
+    const site = siteOf({ origin: 'http://www', folders: [DEBIAN], responseHeaders: { 'alt-svc': 'clear' } });
+    const reply = { status: 200, source: {}, headers: [] } as never;
+    const changesAt = (path: string) =>
+      changesFor(reply, resolvedKey(site, { key: keyOf(path) }), undefined, 'a1');
+    expect(changesAt('/a')).toEqual({ 'alt-svc': 'clear' });
+    expect(changesAt('/debian/a')).toEqual({
+      'alt-svc': 'clear',
+      'clear-site-data': false,
+      'strict-transport-security': false,
+    });
+  });
+
+  it('has a route of its own, which only its origins name', () => {
+    const site = siteOf({ origin: 'http://www', folders: [DEBIAN, PYPI] });
+    const routeAt = (path: string, of = site) =>
+      routeOf({ site: of, effectiveRules: effectiveRulesOf(of, 'h', path) });
+    expect(routeAt('/a')).toBe(site.id);
+    expect(
+      new Set(['/a', '/debian/a', '/debian/pool/b.deb', '/pypi/a'].map((path) => routeAt(path))).size,
+    ).toBe(3);
+    expect(routeAt('/pypi/a', siteOf({ folders: [PYPI] }))).toBe(routeAt('/pypi/a'));
+    const sites = { all: [site], ofId: (id: string) => (id === site.id ? site : undefined) };
+    expect(routeNamed(sites, routeAt('/pypi/a'))).toEqual({ site, origins: [PYPI.origin] });
   });
 
   it.each([

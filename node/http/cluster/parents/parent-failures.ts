@@ -1,9 +1,10 @@
 import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
-import type { PopId, SiteId } from '../../../../protocol/core/ids.ts';
+import type { PopId } from '../../../../protocol/core/ids.ts';
 import { isDenial, isRefusal, UNAVAILABLE } from '../../../../protocol/core/origin-statuses.ts';
 import type { Clock } from '../../../../protocol/core/ports/clock.ts';
 import { type Problem, problem } from '../../../../protocol/core/problems.ts';
 import { ORIGIN_TIMES_MAX } from '../../../../protocol/replication/parent-messages.ts';
+import type { RouteId } from '../../../../protocol/sites/routes.ts';
 
 // A parent's failure is not the origin's answer. If the origin's allow list lacks one PoP, or its rate limit has caught
 // one, the children of that PoP would fail too. So a child asks directly, once. If that keeps succeeding, it skips the parent.
@@ -16,7 +17,7 @@ const OWN_FAILURE_MS = 10_000;
 const isOverload = (status: number): boolean => status === 429 || UNAVAILABLE.has(status);
 
 interface Standing {
-  readonly site: SiteId;
+  readonly route: RouteId;
   readonly pop: PopId;
   readonly successes: number;
   /** Monotonic ms. */
@@ -26,7 +27,7 @@ interface Standing {
 /** Finds the parents that an origin fails although it serves this PoP. */
 export class ParentFailures {
   readonly #clock: Clock;
-  readonly #ownFailedAt = new BoundedMap<SiteId, number>(ORIGIN_TIMES_MAX);
+  readonly #ownFailedAt = new BoundedMap<RouteId, number>(ORIGIN_TIMES_MAX);
   readonly #parents = new BoundedMap<string, Standing>(ORIGIN_TIMES_MAX);
 
   constructor(clock: Clock) {
@@ -34,34 +35,34 @@ export class ParentFailures {
   }
 
   /** Records the status of any direct request. */
-  own(site: SiteId, status: number): void {
-    if (isOverload(status)) this.#ownFailedAt.set(site, this.#clock.monotonic());
-    else this.#ownFailedAt.delete(site);
+  own(route: RouteId, status: number): void {
+    if (isOverload(status)) this.#ownFailedAt.set(route, this.#clock.monotonic());
+    else this.#ownFailedAt.delete(route);
   }
 
   /** Whether the origin may answer this PoP otherwise than a parent. An origin that fails all must not get twice the load. */
-  isDoubted(site: SiteId, status: number): boolean {
-    const failedAt = this.#ownFailedAt.get(site) ?? Number.NEGATIVE_INFINITY;
+  isDoubted(route: RouteId, status: number): boolean {
+    const failedAt = this.#ownFailedAt.get(route) ?? Number.NEGATIVE_INFINITY;
     return isDenial(status) || (isOverload(status) && this.#clock.monotonic() >= failedAt + OWN_FAILURE_MS);
   }
 
   /** Records the status of a direct request that has followed the failure of a parent. */
-  compared(site: SiteId, pop: PopId, status: number): void {
-    const known = this.#parents.get(site + pop);
+  compared(route: RouteId, pop: PopId, status: number): void {
+    const known = this.#parents.get(route + pop);
     const successes = isRefusal(status) ? 0 : (known?.successes ?? 0) + 1;
     const skippedUntil =
       successes >= SKIP.after ? this.#clock.monotonic() + SKIP.ms : (known?.skippedUntil ?? 0);
-    this.#parents.set(site + pop, { site, pop, successes: successes % SKIP.after, skippedUntil });
+    this.#parents.set(route + pop, { route, pop, successes: successes % SKIP.after, skippedUntil });
   }
 
-  skips(site: SiteId, pop: PopId): boolean {
-    return this.#clock.monotonic() < (this.#parents.get(site + pop)?.skippedUntil ?? 0);
+  skips(route: RouteId, pop: PopId): boolean {
+    return this.#clock.monotonic() < (this.#parents.get(route + pop)?.skippedUntil ?? 0);
   }
 
-  problems(nameOf: (pop: PopId) => string | undefined): Problem[] {
-    const skipped = [...this.#parents.values()].filter(({ site, pop }) => this.skips(site, pop));
-    return skipped.map(({ site, pop }) => {
-      const name = nameOf(pop) ?? pop;
+  problems(nameOf: (pop: PopId) => string | undefined, siteOf: (route: RouteId) => string): Problem[] {
+    const skipped = [...this.#parents.values()].filter(({ route, pop }) => this.skips(route, pop));
+    return skipped.map(({ route, pop }) => {
+      const [name, site] = [nameOf(pop) ?? pop, siteOf(route)];
       const text = `${name} is skipped as a parent, because the origin of ${site} fails it and serves other PoPs`;
       return problem(
         'PARENT_SKIPPED',

@@ -213,7 +213,7 @@ export class ParentResponse {
     if (end instanceof PresageError) throw end;
     if (length !== undefined || typeof end === 'string')
       throw new PresageError('WIRE_SCHEMA', 'the body ended early');
-    this.trailers = end;
+    this.trailers = end ?? [];
   }
 
   /** Moves the end of the window if that is due. Returns whether the parent must be told. */

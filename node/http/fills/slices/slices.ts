@@ -11,6 +11,7 @@ import {
   STORED_HEAD_BYTES,
 } from '../../../../protocol/core/slices.ts';
 import { needsClient } from '../../../../protocol/sites/origins.ts';
+import { routeOf } from '../../../../protocol/sites/routes.ts';
 import type { Exchange } from '../../admission/exchange.ts';
 import type { Resolved } from '../../admission/request.ts';
 import type { Cache } from '../../cache/cache.ts';
@@ -160,7 +161,7 @@ export class Slices {
         this.#passRange(exchange, head, file, 'growing')
       );
     // A passed range needs this PoP's own way to the origin, while a slice can come through a parent.
-    if (needsSlices && isSmall && !context.deps.fetchTimes.isFailing(resolved.site.id)) {
+    if (needsSlices && isSmall && !context.deps.fetchTimes.isFailing(routeOf(resolved))) {
       const lacking = file.size > HUGE_BYTES ? await reader.lacking(wanted) : [];
       if (lacking.filter((slice) => this.#isFirstRead(slice)).length > 0)
         return this.#passRange(exchange, head, file, 'small-range');
@@ -269,7 +270,7 @@ export class Slices {
     const { demand, fetchTimes } = this.#context.deps;
     const { resolved, permit } = exchange;
     if (!this.#joinedRanges.needsConfirmation(exchange, head, demand.now())) return false;
-    if (fetchTimes.isFailing(resolved.site.id)) return false;
+    if (fetchTimes.isFailing(routeOf(resolved))) return false;
     const request = fillFor('renewal', this.#requestFor(exchange, head.fields, file), { stored: head });
     const { fill, leader } = this.#fills.join(request);
     const outcome = await during(permit.stopwatch, 'origin', fill.outcome);

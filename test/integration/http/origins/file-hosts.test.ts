@@ -138,7 +138,7 @@ describe('An origin with `fileHosts`', () => {
 
   it('fails for an index that cannot be decompressed', async () => {
     const { fetch } = await start((_, response) =>
-      response.writeHead(200, { 'content-encoding': 'gzip' }).end('no'),
+      response.writeHead(200, { 'content-encoding': 'gzip', 'content-type': 'text/html' }).end('no'),
     );
     await expect(fetch('/simple/a/')).rejects.toMatchObject({ code: 'ORIGIN_PROTOCOL' });
   });

@@ -22,6 +22,7 @@ describe('The origin of a folder', () => {
   });
   afterAll(() => client.close().then(() => stage.close()));
 
+  const json = (response: ServerResponse) => response.setHeader('content-type', 'application/json');
   /** `ORIGIN` stands for the server in all texts. */
   const filled = (one: string) => one.replaceAll('ORIGIN', origin);
 
@@ -36,9 +37,11 @@ describe('The origin of a folder', () => {
       accessKeys: [],
     };
     const resolved = resolvedKey(site, { key: `m.test${path}` as ResourceKey });
-    const response = await client.fetch({ ...underRules(resolved, path, headers), method });
+    const hints: Fields[] = [];
+    const interim = (_: number, fields: Fields) => void hints.push(fields);
+    const response = await client.fetch({ ...underRules(resolved, path, headers), method, interim });
     const body = (await text(response.body)).replaceAll(origin, 'ORIGIN');
-    return { fields: Object.fromEntries(response.headers), body };
+    return { fields: Object.fromEntries(response.headers), body, hints };
   }
 
   it.each([
@@ -49,7 +52,7 @@ describe('The origin of a folder', () => {
     ['', '../../../other/a', '/pypi/other/a'],
     ['', 'ORIGIN/a?b', 'http://m.test/pypi/a?b'],
     ['', 'http://m.test/a', 'http://m.test/pypi/a'],
-    ['', 'http://m.test/pypi/a', 'http://m.test/pypi/a'],
+    ['', 'http://m.test/pypi/a', 'http://m.test/pypi/pypi/a'],
     ['', 'https://elsewhere.test/a', 'https://elsewhere.test/a'],
     ['/base/', '/base/a', '/pypi/a'],
     ['/base/', '/other/a', 'ORIGIN/other/a'],
@@ -66,6 +69,16 @@ describe('The origin of a folder', () => {
       body: '/bucket/docs/index.html',
       fields: { 'content-location': '/pypi/docs/', 'set-cookie': 'a=1; Path=/pypi/' },
     });
+  });
+
+  it('keeps the path of a __Host- cookie, which browsers refuse with any other', async () => {
+    respond = (response) => response.setHeader('set-cookie', '__Host-a=1; Secure; Path=/').end();
+    expect((await fetch('/pypi/a', '', {})).fields['set-cookie']).toBe('__Host-a=1; Secure; Path=/');
+  });
+
+  it('has the links of its early hints in the folder', async () => {
+    respond = (response) => response.writeEarlyHints({ link: '</a.css>; rel=preload' }, () => response.end());
+    expect((await fetch('/pypi/a', '', {})).hints).toEqual([[['link', '</pypi/a.css>; rel=preload']]]);
   });
 
   it('gets a Destination without the folder, and none in another folder', async () => {
@@ -113,8 +126,27 @@ describe('The origin of a folder', () => {
         homepage: 'http://m.test/a',
         versions: { '1.0.0': { dist: { tarball: `${start}/a/-/a-1.0.0.tgz` } } },
       });
-    respond = (response, { headers }) => response.end(documentOf(`http://${headers.host}`));
+    respond = (response, { headers }) => json(response).end(documentOf(`http://${headers.host}`));
     expect((await fetch('/pypi/a', '', { preset: 'npm' })).body).toBe(documentOf('http://m.test/pypi'));
+  });
+
+  it.each(['a', 'pypi'])('links the version of the npm package %s into the folder', async (name) => {
+    const documentOf = (start: string) => JSON.stringify({ dist: { tarball: `${start}/${name}/-/a.tgz` } });
+    respond = (response, { headers }) => json(response).end(documentOf(`http://${headers.host}`));
+    const { body } = await fetch(`/pypi/${name}/1.0.0`, '', { preset: 'npm' });
+    expect(body).toBe(documentOf('http://m.test/pypi'));
+  });
+
+  it('leaves a binary among npm packages as it is, with its validator and ranges', async () => {
+    const binary = '"'.repeat(3) + 'x'.repeat(12 << 20);
+    respond = (response, { headers: { range } }) =>
+      response
+        .writeHead(range ? 206 : 200, { 'content-type': 'application/octet-stream', etag: '"1"' })
+        .end(range ?? binary);
+    const whole = await fetch('/pypi/tool', '', { preset: 'npm' });
+    expect([whole.body === binary, whole.fields.etag]).toEqual([true, '"1"']);
+    const part = await fetch('/pypi/tool', '', { preset: 'npm' }, 'GET', [['range', 'bytes=0-8']]);
+    expect(part.body).toBe('bytes=0-8');
   });
 
   it('has a file host whose redirects stay in the folder', async () => {

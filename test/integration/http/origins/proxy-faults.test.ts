@@ -48,4 +48,14 @@ it('blames the proxy while it is down or refuses, and the origins once it cannot
       'unasked is down',
       'direct is down',
     ]);
+
+  // The denial of one folder of a site does not explain the outage of another.
+  const folders = ['a', 'b'].map((name) => ({
+    ...problem('ORIGIN_DOWN', `/${name}/ is down`, null, 'mirror'),
+    servers: [`http://${name}.test`],
+  }));
+  expect(faults.attribute(folders, pop).map(printProblem)).toEqual([
+    expect.stringMatching(/CONNECT a.test:80 with 403/),
+    '/b/ is down',
+  ]);
 });
