@@ -15,21 +15,13 @@ const EXIT_MS = 500;
 const FILE_THREADS = { max: 256, shareOfTasks: 1 / 4 };
 
 const { engines } = nodeModule.createRequire(import.meta.url)('../package.json');
-/** The oldest versions that work, in order. A line of Node can have got a function later than the line before it. */
-const oldest: string[] = engines.node.match(/\d+\.\d+/g);
-const ownLine = Number.parseInt(process.versions.node, 10);
-const required = oldest.find((version) => Number.parseInt(version, 10) >= ownLine);
-if (required === undefined || rankOf(process.versions.node) >= rankOf(required)) void main();
+const required = Number(engines.node.match(/\d+/));
+if (Number.parseInt(process.versions.node, 10) >= required) void main();
 else {
   process.stderr.write(
     `Presage needs Node ${required} or later, but this is Node ${process.versions.node}.\n`,
   );
   process.exitCode = 1;
-}
-
-function rankOf(version: string): number {
-  const [major = 0, minor = 0] = version.split('.').map(Number);
-  return 1000 * major + minor;
 }
 
 /**

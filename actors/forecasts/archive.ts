@@ -65,7 +65,7 @@ export class DemandArchive {
     const { history, learned, accuracy, log, metrics } = this.#deps;
     try {
       // Count the rows first, or the loop might never end, because summaries keep changing rows meanwhile.
-      for (let left = await planner.changedRowCount(); left > 0; ) {
+      for (let left = await planner.changedRowCount(); left > 0;) {
         const rows = await planner.takeChangedRows(BATCH.savedSeries);
         if (rows.length === 0) break;
         await history.batch(writesOf(rows, []));

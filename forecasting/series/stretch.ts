@@ -53,7 +53,7 @@ function startOfLevel(values: Float64Array, seasons: readonly number[]): number 
  */
 function startOfDemand(values: Float64Array): number {
   let requests = 0;
-  for (let start = values.length - 1; start > 0; ) {
+  for (let start = values.length - 1; start > 0;) {
     let previous = start - 1;
     while (values[previous] === 0) previous--;
     if (values[start] !== 0) requests++;

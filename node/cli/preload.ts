@@ -191,7 +191,7 @@ export async function files(
   options: DaemonOptions,
   io: CommandIo,
 ): Promise<void> {
-  for (let cursor: number | null = 0; cursor !== null; ) {
+  for (let cursor: number | null = 0; cursor !== null;) {
     const part: Result<'release.files'> = await client.call('release.files', { id, cursor });
     const text = options.json ? part.files.map(jsonText).join('\n') : preloadFiles.print?.(part);
     if (text) io.stdout.write(`${text}\n`);

@@ -45,7 +45,7 @@ function readUpTo(file: string, maxBytes: number): Buffer | undefined {
   try {
     if (fstatSync(descriptor).size > maxBytes) return undefined;
     const pieces: Buffer[] = [];
-    for (let total = 0; total <= maxBytes; ) {
+    for (let total = 0; total <= maxBytes;) {
       const piece = Buffer.allocUnsafe(PIECE_BYTES);
       const length = readSync(descriptor, piece);
       if (length === 0) return Buffer.concat(pieces);

@@ -134,7 +134,7 @@ export async function serveUntilQuiet(edge: Edge, graceMs: number, clock: Clock)
   await edge.closeForPeers(graceMs);
   while (clock.monotonic() < end) {
     edge.retireConnections();
-    for (const until = Math.min(end, clock.monotonic() + QUIET.withinMs); clock.monotonic() < until; ) {
+    for (const until = Math.min(end, clock.monotonic() + QUIET.withinMs); clock.monotonic() < until;) {
       if ((await edge.unfinished()) === 0) return;
       await sleep(clock, QUIET.everyMs);
     }

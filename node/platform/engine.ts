@@ -39,9 +39,6 @@ export function tuneHeaps(totalBytes: number): () => void {
     set('semi-space-growth-factor', (young?.space_size ?? 0) < youngBytes ? 2 : 1);
   };
   adjust();
-  // Otherwise, new buffers count against a small allowance, and cause a full collection every few seconds.
-  if (process.versions.v8.startsWith('13.'))
-    setFlagsFromString('--external-memory-accounted-in-global-limit');
   let startedAt = Number.POSITIVE_INFINITY;
   new PerformanceObserver((list) => {
     for (const entry of list.getEntries()) {

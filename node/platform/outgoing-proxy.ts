@@ -7,7 +7,7 @@ import { connect as connectTls } from 'node:tls';
 import { BroadcastChannel } from 'node:worker_threads';
 import { codeOf, PresageError } from '../../protocol/core/errors.ts';
 import { addressBytes, networkSet } from '../../protocol/core/networks.ts';
-import { systemContext, trustSystem } from './authorities.ts';
+import { trustSystem } from './authorities.ts';
 import { systemIo } from './io.ts';
 import { resolverOf } from './resolver.ts';
 
@@ -217,6 +217,7 @@ export class OutgoingProxy {
     signal: AbortSignal,
   ): Promise<[status: number, Socket]> {
     const isSecure = this.url.protocol === 'https:';
+    if (isSecure) trustSystem();
     const host = hostOf(this.url);
     const request = (isSecure ? secureRequest : plainRequest)({
       host,
@@ -233,7 +234,7 @@ export class OutgoingProxy {
       agent: false,
       lookup: lookUpProxy,
       // Name the proxy, or Node would check its certificate against the Host of the tunnel.
-      ...(isSecure && { secureContext: systemContext(), servername: isIP(host) ? '' : host }),
+      ...(isSecure && { servername: isIP(host) ? '' : host }),
     });
     let isAccepted = false;
     request.once('socket', (socket) => socket.once('connect', () => (isAccepted = true)));
@@ -308,7 +309,7 @@ export function routedOptions(
     connectTls({
       socket,
       host,
-      ...(ca ? { ca } : { secureContext: systemContext() }),
+      ...(ca && { ca }),
       ...(servername && { servername }),
     });
   return {

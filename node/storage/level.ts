@@ -169,7 +169,7 @@ class LevelDatabase implements Database, RawRows {
 
   /** Continues after the last key if the store is reopened meanwhile. */
   async *#batches({ gte, lt, reverse }: Range): AsyncGenerator<Entry[]> {
-    for (let last: string | undefined; ; ) {
+    for (let last: string | undefined; ;) {
       while (this.#pause) await this.#pause;
       this.#refuseClosed();
       const store = this.#store;

@@ -326,7 +326,7 @@ export class History {
     if (demand.slot < 0) return;
     // Spread the requests evenly over the minutes of the window.
     let added = 0;
-    for (let at = from; at < to; ) {
+    for (let at = from; at < to;) {
       const end = Math.min(to, (Math.floor(at / MINUTE_MS) + 1) * MINUTE_MS);
       const upTo = Math.floor((count * (end - from)) / (to - from));
       if (upTo > added) this.rings.add(demand.slot, at, upTo - added);

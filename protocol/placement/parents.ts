@@ -25,7 +25,7 @@ export function rankParents<Pop extends string>(
   times: ReadonlyMap<Pop, number | undefined>,
 ): Pop[] {
   const ranked: Pop[] = [];
-  for (let left = rendezvous(file, [...times.keys()]); left.length > 0; ) {
+  for (let left = rendezvous(file, [...times.keys()]); left.length > 0;) {
     const leastMs = Math.min(...left.map((pop) => times.get(pop) ?? Number.POSITIVE_INFINITY));
     const isNearest = (pop: Pop) => (times.get(pop) ?? 0) <= leastMs + equalWithinMs(leastMs);
     ranked.push(...left.filter(isNearest));

@@ -40,7 +40,7 @@ export function youngForecasts(agesS: readonly number[] = [60, 180, 600, 1_200],
       );
       return { summary, counts };
     };
-    for (let last = nextSummary(); ; ) {
+    for (let last = nextSummary(); ;) {
       const now = last.summary.to;
       const sum = sums.find(({ ageS }) => now - start <= 1_000 * ageS);
       if (!sum) break;

@@ -20,8 +20,8 @@ import { freePort } from '../support/ports.ts';
 import { available, installed } from '../support/programs.ts';
 
 const PYTHON = '/usr/bin/python3';
-/** The oldest version of each line of Node that `engines` allows. A later line can lack what an earlier one has got. */
-const OLDEST_NODES = ['22.19.0', '23.10.0', '24.0.0', '25.0.0', '26.0.0'];
+/** The oldest version that `engines` allows. */
+const OLDEST_NODE = '26.0.0';
 const SLOW = { timeout: 240_000, interval: 1000 };
 const directory = scratch(afterAll);
 const program = join(directory, 'global/bin/presage');
@@ -109,7 +109,7 @@ describe('Package', () => {
     expect(files.filter((file) => !needed.test(file) || /^(?!node_modules).*test\//.test(file))).toEqual([]);
   });
 
-  it.each([...OLDEST_NODES, process.versions.node])('runs a PoP on Node %s', async (version) => {
+  it.each([OLDEST_NODE, process.versions.node])('runs a PoP on Node %s', async (version) => {
     const node = version === process.versions.node ? process.execPath : await nodeOf(version);
     const [edge, rpc] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
     const options = { cwd: folder(`pop-${version}`) };
@@ -143,13 +143,10 @@ describe('Package', () => {
     SLOW.timeout,
   );
 
-  it.each([
-    ['12.22.12', '22.19'],
-    ['23.8.0', '23.10'],
-  ])('names the required version in one line on Node %s', async (version, required) => {
+  it.each(['12.22.12', '24.0.0'])('names the required version in one line on Node %s', async (version) => {
     await expect(execute(await nodeOf(version), [program, '--help'])).rejects.toMatchObject({
       code: 1,
-      stderr: `Presage needs Node ${required} or later, but this is Node ${version}.\n`,
+      stderr: `Presage needs Node 26 or later, but this is Node ${version}.\n`,
     });
   });
 });

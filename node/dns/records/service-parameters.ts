@@ -67,7 +67,7 @@ export const SERVICE_PARAMETERS: Field = {
   end(data, at) {
     const values = new Map<number, Buffer>();
     let end = at;
-    for (let previous = -1; end + 4 <= data.length; ) {
+    for (let previous = -1; end + 4 <= data.length;) {
       const key = data.readUInt16BE(end);
       const start = end + 4;
       end = start + data.readUInt16BE(end + 2);

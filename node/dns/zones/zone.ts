@@ -92,7 +92,7 @@ export class Zones {
 
   /** Whether a DNAME record above a name hides it (RFC 6672 §2.4). */
   #isRedirected(node: ZoneNode): boolean {
-    for (let { key } = node; key !== node.zone.key; ) {
+    for (let { key } = node; key !== node.zone.key;) {
       key = key.slice(parentAt(key));
       if (this.#nodes.get(key)?.sets.has(TYPE.DNAME)) return true;
     }

@@ -2,7 +2,7 @@
 #
 #   npm pack
 #   docker build --file node/examples/docker/Dockerfile --tag presage .
-ARG NODE_IMAGE=docker.io/library/node:24-slim
+ARG NODE_IMAGE=docker.io/library/node:26-slim
 FROM ${NODE_IMAGE}
 
 COPY presage-*.tgz /tmp/presage.tgz

@@ -208,7 +208,7 @@ export class Delivery {
     limits: LimitTicket | undefined,
   ): Promise<void> {
     const { clock, uplink } = this.#deps;
-    for (let at = 0; at < piece.length && !response.destroyed; ) {
+    for (let at = 0; at < piece.length && !response.destroyed;) {
       // A write has one deadline, so a longer one would cut a slow client. An extent reports its progress.
       const inOneWrite = piece instanceof Extent ? piece.length : PIECE_BYTES;
       const most = Math.min(

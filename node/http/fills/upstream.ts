@@ -222,7 +222,7 @@ export class Upstream {
     let stored = held && !isUnkeyed && isRevalidable(this.#context, held) ? held : undefined;
     /** The new session in a response that was discarded. The origin may not renew the old one again. */
     let cookies: Fields = [];
-    for (let repeated = 0; ; ) {
+    for (let repeated = 0; ;) {
       const fetched: FetchedManifest = await this.#fetch(request, stored, fill);
       const { response } = fetched;
       this.#parts.pauses.observe(request.resolved, request.lines, response);

@@ -12,7 +12,7 @@ const OLD_FONT = /\.(?:eot|svg)(?:$|[?#])/i;
 /** Finds the imports, images and fonts of a style sheet. */
 export function* scanCss(text: string, outline: Outline): Generator<void, void> {
   // The tokenizer cannot pause within a token, so it receives pieces that end with a rule.
-  for (let at = 0; at < text.length && !outline.isFull; ) {
+  for (let at = 0; at < text.length && !outline.isFull;) {
     const piece = text.slice(at, at + STEP);
     const length = piece.length < STEP ? piece.length : piece.lastIndexOf('}') + 1;
     if (NAMES_FILE.test(piece)) scanRules(piece.slice(0, length), outline);

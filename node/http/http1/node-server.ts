@@ -27,7 +27,7 @@ import { startInTurn, waitingOn } from './pipelining.ts';
 import { pump } from './pump.ts';
 import { feed, restoreMethod } from './purge-methods.ts';
 import { withEscapedTarget } from './request-head.ts';
-import { acceptUpgrade, UpgradableMessage } from './upgrade.ts';
+import { acceptUpgrade, isHandshake } from './upgrade.ts';
 
 /** Interval at which Node checks the header timeout, real ms. */
 const CHECKING_INTERVAL_MS = 2_000;
@@ -107,7 +107,7 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
     optimizeEmptyRequests: true,
     // The edge rejects a missing Host itself, with an error code.
     requireHostHeader: false,
-    IncomingMessage: UpgradableMessage as typeof IncomingMessage,
+    shouldUpgradeCallback: isHandshake,
     ServerResponse: PumpingResponse,
   };
   const server = createServer(options, (message, response) => {

@@ -42,7 +42,7 @@ export function readHead(bytes: Buffer): Head | undefined {
   if (!FIELDS.test(text)) return undefined;
   const length = FIELDS.lastIndex;
   const raw: string[] = [];
-  for (let at = lineEnd + 2; at < length - 2; ) {
+  for (let at = lineEnd + 2; at < length - 2;) {
     const colon = text.indexOf(':', at);
     const stop = text.indexOf('\r', colon);
     const name = text.slice(at, colon);

@@ -1,26 +1,10 @@
-import { IncomingMessage, ServerResponse } from 'node:http';
+import { type IncomingMessage, ServerResponse } from 'node:http';
 import type { HttpRequest, HttpResponse } from '../messages/messages.ts';
 import { hasConnectionToken } from '../messages/sign-in.ts';
 import { tunnelProtocols } from '../messages/upgrade.ts';
 
-/**
- * Lets Node's server hand over a connection only if a tunnel may follow. Other requests with Upgrade are served as
- * ordinary ones. Node 22.19 has no `shouldUpgradeCallback`.
- */
-export class UpgradableMessage extends IncomingMessage {
-  /** Set by Node's parser, and first by the constructor of the base class. */
-  declare offersUpgrade: boolean;
-
-  set upgrade(offered: boolean) {
-    this.offersUpgrade = offered;
-  }
-
-  get upgrade(): boolean {
-    return this.offersUpgrade && (this.method === 'CONNECT' || isHandshake(this));
-  }
-}
-
-function isHandshake({ httpVersion, headers, rawHeaders }: IncomingMessage): boolean {
+/** Whether a tunnel may follow a request. Other requests with Upgrade are served as ordinary ones. */
+export function isHandshake({ httpVersion, headers, rawHeaders }: IncomingMessage): boolean {
   const hasBody = 'transfer-encoding' in headers || (headers['content-length'] ?? '0') !== '0';
   return httpVersion === '1.1' && !hasBody && tunnelProtocols({ rawHeaders }).length > 0;
 }

@@ -66,7 +66,7 @@ export class BodyChecksum {
     let [at, next] = [0, 0];
     let hash: Hash | undefined;
     const add = (piece: Uint8Array): void => {
-      for (let rest = piece; rest.length > 0; ) {
+      for (let rest = piece; rest.length > 0;) {
         const { start = Number.POSITIVE_INFINITY, end = start } = this.#hashed[next] ?? {};
         const part = rest.subarray(0, (at < start ? start : end) - at);
         if (at < start) other.add(part);

@@ -117,7 +117,7 @@ export class BodyReader<Bytes extends Piece> {
   /** Finds a source that continues the body. Returns the last failure if there is none. */
   async #replace(cause: PresageError): Promise<PresageError | undefined> {
     const tried = { servers: 0, failures: 0, pauses: 0, pausedMs: 0 };
-    for (let failure = cause; ; ) {
+    for (let failure = cause; ;) {
       if (isOriginFailing(failure)) {
         const ms = Math.max(Number(failure.data.retryAfterMs ?? 0), PAUSE_MS * 2 ** tried.pauses++);
         tried.pausedMs += ms;
@@ -246,7 +246,7 @@ export function forwardOnly<Bytes extends Piece>(
   let next: Promise<IteratorResult<Bytes>> | undefined;
   let at = 0;
   return async function* (start, end, hasChoice) {
-    for (let wanted = start; wanted < end; ) {
+    for (let wanted = start; wanted < end;) {
       next ??= pieces.next();
       if (hasChoice && arrives && !(await arrives(next))) throw STALLED;
       const result = await next;

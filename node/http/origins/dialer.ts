@@ -4,7 +4,7 @@ import { isIP, type Socket } from 'node:net';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
-import { systemContext, trustSystem } from '../../platform/authorities.ts';
+import { trustSystem } from '../../platform/authorities.ts';
 import type { EventLoop, Io, Timer } from '../../platform/io.ts';
 import { hostOf, type OutgoingProxy, portOf } from '../../platform/outgoing-proxy.ts';
 import { isUnknownName, resolverOf } from '../../platform/resolver.ts';
@@ -138,7 +138,8 @@ export class OriginDialer {
     const { tls: { name: host = this.#host, ca } = {}, named } = this.#server;
     // The authorities of an origin replace those of the system. The hosts that it names may use either.
     if (ca) this.#authorities ??= createSecureContext({ ca: named ? [ca, ...trustSystem()] : ca });
-    const secureContext = this.#authorities ?? systemContext();
+    else trustSystem();
+    const secureContext = this.#authorities;
     const session = this.#sessions.get(protocol);
     const socket = this.#io.secure({
       socket: plain,

@@ -14,7 +14,6 @@ import { hasConnectionToken } from '../messages/sign-in.ts';
 import { endToEnd, groupByName } from '../semantics/fields.ts';
 import { LOOKUP_MS, type OriginDialer } from './dialer.ts';
 import type { Lifetimes } from './http1/pool.ts';
-import { http2Headers } from './http2-headers.ts';
 
 /** Maximum number of calls on one connection, unless the origin allows fewer. */
 const CALLS_MAX = 100;
@@ -55,7 +54,7 @@ export class GrpcSessions {
 
   /** Resolves at the response head. The call lasts until both sides have ended it, or until its signal aborts. */
   async request({ method, path, headers, body, signal }: OriginCall): Promise<RawResponse> {
-    const { host, ...fields } = http2Headers(headers);
+    const { host, ...fields } = groupByName(endToEnd(headers));
     const head = { ':method': method, ':path': path, ':authority': String(host), ...fields, te: 'trailers' };
     const connection = hasConnectionToken(headers) ? this.#connectForOne() : await this.#reserve();
     try {
@@ -116,6 +115,8 @@ export class GrpcSessions {
     const session = connect(this.#dialer.url.origin, {
       createConnection: () => socket,
       maxSessionMemory: SESSION_MEMORY_MB,
+      // Clients may repeat any field. Node's types list this option only for servers.
+      ...{ strictSingleValueFields: false },
       settings: { enablePush: false, initialWindowSize: WINDOW_BYTES, maxHeaderListSize: FIELDS_BYTES_MAX },
     });
     connection.session = session;

@@ -142,7 +142,7 @@ class PreloadDownloads implements Downloads {
     const { id, site, revision } = this.#preload;
     const signal = this.#signal;
     const waitUntil = clock.monotonic() + MAX_WAIT_MS;
-    for (let retries = 0; peers.connected().includes(fetcher) && clock.monotonic() < waitUntil; ) {
+    for (let retries = 0; peers.connected().includes(fetcher) && clock.monotonic() < waitUntil;) {
       signal.throwIfAborted();
       const isFirstTry = retries === 0;
       const readsAlong = isFirstTry && streamsFromParents(file.site);

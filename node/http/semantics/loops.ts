@@ -20,6 +20,6 @@ export const loopField = ({ name, loopId }: LoopNames): [string, string] => [
 
 /** Returns a pattern that finds this PoP in CDN-Loop or Via. */
 export function ownEntryPattern({ name, loopId }: LoopNames): RegExp {
-  const pseudonym = pseudonymOf(name).replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
+  const pseudonym = RegExp.escape(pseudonymOf(name));
   return new RegExp(`(?:^|,)\\s*(?:presage; ?id=${loopId}; ?pop=|[\\w./]+ )${pseudonym}\\s*(?:,|$)`);
 }

@@ -125,7 +125,7 @@ export class Link {
   }
 
   #receive(): void {
-    for (let count = 0; count < TURN_FRAMES; ) {
+    for (let count = 0; count < TURN_FRAMES;) {
       const frames = this.#inbox.shift();
       if (!frames) break;
       count += frames.length;

@@ -14,12 +14,8 @@ const CERTIFICATES_MAX = 4096;
 /**
  * Groups for the key exchange, best first. Those between two slashes count as equal, so the client's key is used. With
  * Node's default, a client built on OpenSSL 3.0 would be asked for P-384, which makes a handshake three times as slow.
- * OpenSSL before 3.5 knows neither this syntax nor ML-KEM, and takes the client's key anyway.
  */
-const CURVES =
-  (process.versions.openssl ?? '').localeCompare('3.5', 'en', { numeric: true }) >= 0
-    ? 'X25519MLKEM768/X25519:P-256/P-384:X448:P-521'
-    : 'auto';
+const CURVES = 'X25519MLKEM768/X25519:P-256/P-384:X448:P-521';
 
 /** Certificate chain and private key, PEM text. */
 export interface KeyPair {

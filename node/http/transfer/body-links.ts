@@ -84,7 +84,7 @@ export class ThreadBodyLinks implements BodyLinks {
       return length;
     };
     const sendAll = async (kind: Outgoing, piece: Piece): Promise<void> => {
-      for (let at = 0; at < piece.length; ) at += await sendStart(kind, piece.subarray(at, piece.length));
+      for (let at = 0; at < piece.length;) at += await sendStart(kind, piece.subarray(at, piece.length));
     };
     return {
       part: (bytes) => sendCopy('part', bytes).then(ignore, ignore),
@@ -120,7 +120,7 @@ export class ThreadBodyLinks implements BodyLinks {
   }
 
   #post(message: ToEnds, buffer?: ArrayBuffer): void {
-    this.#port?.postMessage(message, buffer && [buffer]);
+    this.#port?.postMessage(message, buffer ? [buffer] : []);
   }
 }
 

@@ -59,7 +59,7 @@ export class FrameReader {
 
   /** Returns the bytes for which the sink has no room. */
   #parse(bytes: Buffer): Buffer | undefined {
-    for (let at = this.#accept(bytes); at < bytes.length; ) {
+    for (let at = this.#accept(bytes); at < bytes.length;) {
       if (this.#left > 0) {
         const part = bytes.subarray(at, at + this.#left);
         at += part.length;

@@ -195,7 +195,7 @@ export class TransferServer {
     // Not Content-Encoding, under which a range would refer to the compressed bytes.
     const acceptsZstd = fieldOf(head, 'accept-chunk-encoding') === 'zstd';
     if (start === end) writeHead(0);
-    for (let at = start; at < end && !socket.destroyed; ) {
+    for (let at = start; at < end && !socket.destroyed;) {
       const extent = file.extent(at, end);
       this.#sentAt.set(socket, Number.POSITIVE_INFINITY);
       try {

@@ -126,7 +126,7 @@ async function exchange(
 ): Promise<string> {
   const id = randomBytes(16);
   let response = await link.call(pop, RPC_CALL, { id, body: Buffer.from(body) });
-  for (let lost = 0; response === null; ) {
+  for (let lost = 0; response === null;) {
     if (signal.aborted) throw new PresageError('ASK_TIMEOUT', `${pop.name} has not finished in time`);
     try {
       response = await link.call(pop, RPC_CALL, { id, body: null });

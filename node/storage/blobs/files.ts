@@ -269,7 +269,7 @@ export async function writeExactly(
   position: number,
   ...pieces: Uint8Array[]
 ): Promise<void> {
-  for (let [written, length] = [0, totalLength(pieces)]; written < length; ) {
+  for (let [written, length] = [0, totalLength(pieces)]; written < length;) {
     const rest = written === 0 ? pieces : [Buffer.concat(pieces).subarray(written)];
     written += (await file.writev(rest, position + written)).bytesWritten;
   }

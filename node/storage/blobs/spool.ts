@@ -94,7 +94,7 @@ export class Spool implements BlobWriter {
     if (this.#size + bytes.length > limit)
       this.#failure ??= new PresageError('CONTENT_TOO_LARGE', undefined, { limit });
     if (this.#failure) return Promise.reject(this.#failure);
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const part = bytes.subarray(at, at + CHUNK_BYTES - (this.#size % CHUNK_BYTES));
       this.#waiting.push(part);
       this.#size += part.length;
@@ -256,7 +256,7 @@ export class Spool implements BlobWriter {
     const { space, calls } = this.#host;
     const length = totalLength(pieces);
     // On a nearly full disk, a write can be partial, and only the next one reports the error.
-    for (let done = 0; done < length; ) {
+    for (let done = 0; done < length;) {
       const rest = done === 0 ? pieces : [Buffer.concat(pieces).subarray(done)];
       const write = () => calls.run(() => writeFile(fd, rest, position + done));
       done += (await space.withRoom(write, length)).bytesWritten;

@@ -70,7 +70,7 @@ function blocksIn(file: Buffer, { offset, size }: Block): Block[] {
   // The entries are followed by their restart points, and the number of those.
   const end = bytes.length - 4 * (1 + bytes.readUInt32LE(bytes.length - 4));
   const blocks: Block[] = [];
-  for (const reader = new Reader(bytes); reader.at < end; ) {
+  for (const reader = new Reader(bytes); reader.at < end;) {
     const [, keyBytes] = [reader.varint(), reader.varint(), reader.varint()] as const;
     reader.at += keyBytes;
     blocks.push(reader.block());
@@ -82,7 +82,7 @@ function blocksIn(file: Buffer, { offset, size }: Block): Block[] {
 function uncompress(input: Buffer): Buffer {
   const reader = new Reader(input);
   const output = Buffer.alloc(reader.varint());
-  for (let filled = 0; reader.at < input.length; ) {
+  for (let filled = 0; reader.at < input.length;) {
     const tag = reader.uint(1);
     const [kind, upper] = [tag & 3, tag >> 2];
     if (kind === 0) {

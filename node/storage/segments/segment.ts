@@ -168,7 +168,7 @@ export class Segment {
   /** Lists the entries up to the first one that is torn or damaged. */
   async #scan(): Promise<IndexRows> {
     const rows = new IndexRows();
-    for (let start = 0; start < this.units; ) {
+    for (let start = 0; start < this.units;) {
       const window = await this.read(start, Math.min(WINDOW_UNITS, this.units - start));
       let at = 0;
       for (let entry = decodeEntry(window); entry; entry = decodeEntry(window, at)) {

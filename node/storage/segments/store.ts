@@ -392,7 +392,7 @@ export class SegmentStore implements Entries {
     drop: (key: EntryKey) => Promise<void>,
   ): AsyncGenerator<number> {
     // A disk may return meanwhile.
-    for (const done = new Set<SegmentLog>(); ; ) {
+    for (const done = new Set<SegmentLog>(); ;) {
       await this.#inLogs();
       const log = this.#working.find((one) => !done.has(one));
       if (!log) break;

@@ -211,7 +211,7 @@ export class EntryTable extends EntryRows implements SharedEntries {
 
   /** Yields all rows, at most `size` at a time. Those that are added meanwhile may be missing. */
   *batches(size: number): Generator<readonly EntryPlace[]> {
-    for (let row = 1; row <= this.rows.highest; ) {
+    for (let row = 1; row <= this.rows.highest;) {
       const batch: EntryPlace[] = [];
       for (; row <= this.rows.highest && batch.length < size; row += 1)
         if (this.#groups[row] !== 0) batch.push(this.placeAt(row));
@@ -245,7 +245,7 @@ export class EntryTable extends EntryRows implements SharedEntries {
     const found =
       size < RARE_SHARE * highest && this.#search(group, Math.min(size, SEARCHED_PER_ROW * count));
     const rows = new Set<number>();
-    for (let drawn = 0; drawn < count; ) {
+    for (let drawn = 0; drawn < count;) {
       const draw = random.float();
       const row = found ? found[Math.floor(draw * found.length)]! : 1 + Math.floor(draw * highest);
       if (this.#groups[row] !== group) continue;

@@ -52,7 +52,7 @@ export class SiteHistory {
       ([site, tally]) => [this.#recordOf(site), TALLIED.map((name) => tally[name])] as const,
     );
     for (const ring of RINGS) {
-      for (let at = Math.max(from, to - ring.stepMs * ring.length); at < to; ) {
+      for (let at = Math.max(from, to - ring.stepMs * ring.length); at < to;) {
         const step = Math.floor(at / ring.stepMs);
         const end = Math.min(to, (step + 1) * ring.stepMs);
         const slot = this.#open(ring, step);

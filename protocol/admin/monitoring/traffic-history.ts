@@ -48,7 +48,7 @@ export class TrafficHistory {
     const total = figuresOf((name) => [...pops.values()].reduce((sum, rates) => sum + rates[name], 0));
     const changed: [string, TrafficBucket][] = [];
     for (const ring of RINGS) {
-      for (let at = from; at < to; ) {
+      for (let at = from; at < to;) {
         const step = Math.floor(at / ring.stepMs);
         const end = Math.min(to, (step + 1) * ring.stepMs);
         const bucket = this.#find(ring, step) ?? { first: at, names: [], sums: [] };

@@ -89,7 +89,7 @@ export class ActiveHeight {
   /** Runs the voting rules until they change no more votes. */
   run(now: number): void {
     this.waitUntil = Number.POSITIVE_INFINITY;
-    for (let again = true; again; ) {
+    for (let again = true; again;) {
       again = false;
       for (let slot = 0; slot < this.quorum.size; slot += 1) {
         if (!this.#apply(slot, now)) continue;

@@ -64,7 +64,7 @@ export class Extent {
   async *bytes(): AsyncGenerator<Uint8Array> {
     const { file } = this;
     const end = this.position + this.length;
-    for (let at = this.position; at < end; ) {
+    for (let at = this.position; at < end;) {
       const length = Math.min(PIECE_BYTES, end - at);
       const isReady = file.isReady(at, length);
       const bytes = isReady ? Buffer.allocUnsafeSlow(length) : await file.load(at, end - at);

@@ -54,7 +54,7 @@ export class Clients {
     let expected: Buffer = Buffer.alloc(0);
     let [received, startMs] = [0, 0];
     for await (const piece of body as AsyncIterable<Buffer>) {
-      for (let at = 0; at < piece.length; ) {
+      for (let at = 0; at < piece.length;) {
         if (expected.length === 0) expected = blocks.next().value ?? expected;
         const length = Math.min(expected.length, piece.length - at);
         if (length === 0 || piece.compare(expected, 0, length, at, at + length) !== 0)

@@ -40,7 +40,7 @@ async function usedBy({ pid, pop }: Cache): Promise<Used> {
 /** Waits for the work that follows the last response. */
 async function settle({ pid }: Cache): Promise<void> {
   const end = performance.now() + QUIET.withinMs;
-  for (let before = await runSeconds(pid); performance.now() < end; ) {
+  for (let before = await runSeconds(pid); performance.now() < end;) {
     await sleep(QUIET.ms);
     const now = await runSeconds(pid);
     if (1_000 * (now - before) < QUIET.share * QUIET.ms) return;

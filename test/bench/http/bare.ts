@@ -1,5 +1,5 @@
 import { createServer } from 'node:http';
-import { createSecureServer } from 'node:http2';
+import { createSecureServer, type ServerHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { ONE } from '../../integration/http/certificates.ts';
 
@@ -16,7 +16,7 @@ const http1 = createServer({ optimizeEmptyRequests: true }, (request, response) 
   else response.writeHead(200, head).end(body);
 });
 const http2 = createSecureServer({ cert: ONE.certificate, key: ONE.key });
-http2.on('stream', (stream) => {
+http2.on('stream', (stream: ServerHttp2Stream) => {
   stream.on('error', () => undefined).respond([':status', '200', ...head]);
   stream.end(body);
 });

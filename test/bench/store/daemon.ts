@@ -46,7 +46,7 @@ async function purgeStall(daemon: Daemon, params: object, n: number, other: numb
       if (await isHit(daemon, agent, purged)) throw new Error('a purged response was served');
   });
   let longest = 0;
-  for (const end = performance.now() + WATCH_MS; performance.now() < end; ) {
+  for (const end = performance.now() + WATCH_MS; performance.now() < end;) {
     const began = performance.now();
     await isHit(daemon, agent, other);
     longest = Math.max(longest, performance.now() - began);

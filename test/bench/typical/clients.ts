@@ -115,7 +115,7 @@ class Http2 implements Speaker {
 
   read(length: number): number | undefined {
     const wasOpen = this.#open > 0;
-    for (let at = 0; at < length; ) {
+    for (let at = 0; at < length;) {
       if (this.#frameHeaderBytes < FRAME_HEADER_BYTES) {
         while (this.#frameHeaderBytes < FRAME_HEADER_BYTES && at < length)
           this.#frameHeader[this.#frameHeaderBytes++] = INBOX[at++]!;

@@ -41,7 +41,7 @@ export function meshOf(links: readonly ReadonlySet<number>[], random: Random): S
       .map(([, one]) => one);
   const pairs = links.flatMap((peers, from) => [...peers].map((to) => [from, to] as const));
   for (const [from, to] of shuffled(pairs)) if (mesh[from]!.size < MESH_LOW) join(from, to);
-  for (let changed = true; changed; ) {
+  for (let changed = true; changed;) {
     changed = false;
     for (const from of shuffled([...links.keys()])) {
       const own = mesh[from]!;

@@ -101,7 +101,7 @@ describe('DNS server', () => {
     return new Promise((resolve, reject) => {
       socket.on('error', reject);
       socket.on('close', () => resolve({ answers, closed: true, socket }));
-      socket.on('data', (chunk) => {
+      socket.on('data', (chunk: Buffer) => {
         pending = Buffer.concat([pending, chunk]);
         while (pending.length >= 2 && pending.length >= 2 + pending.readUInt16BE(0)) {
           const length = pending.readUInt16BE(0);

@@ -77,7 +77,7 @@ export function clientPrograms(authority: string, ca: string): ClientProgram[] {
 
 function parseCurl(output: string): ClientResponse {
   const interim: { status: number; fields: Record<string, string> }[] = [];
-  for (let rest = output; ; ) {
+  for (let rest = output; ;) {
     const end = rest.indexOf('\r\n\r\n');
     const [start = '', ...lines] = rest.slice(0, end).split('\r\n');
     const [version = '', code] = start.split(' ');

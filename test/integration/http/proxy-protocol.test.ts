@@ -46,7 +46,7 @@ async function exchange(header: Buffer, { isSecure = false, isTrusted = true }):
     socket.write(Buffer.concat([header, first]));
     writable.pipe(socket);
   });
-  const plain = Duplex.from({ readable: socket, writable });
+  const plain = Duplex.from({ readable: socket, writable } as never);
   const client = isSecure ? connectTls({ socket: plain, rejectUnauthorized: false }) : plain;
   client.write('GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n');
   return text(client);

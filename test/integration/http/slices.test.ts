@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { request } from 'undici';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { PresageError } from '../../../protocol/core/errors.ts';

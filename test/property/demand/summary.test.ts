@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';

@@ -1,5 +1,5 @@
 import * as packets from 'dns-packet';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { Query } from '../../../node/dns/answers/query.ts';
 import { ZoneKey } from '../../../node/dns/records/key.ts';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { loadOf, scaled, totalOf } from '../../../protocol/demand/flows.ts';
 import { divide, FILL } from '../../../protocol/routing/shares.ts';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it, vi } from 'vitest';
 import { Gatherer } from '../../../node/http/messages/gatherer.ts';
 import { ACCEPTANCE, FrameReader, frameHeader } from '../../../node/http/transfer/link-frames.ts';

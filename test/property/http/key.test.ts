@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { Normalization } from '../../../protocol/cluster/charter/charter.ts';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';

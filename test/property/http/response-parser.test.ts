@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { serialize } from '../../../node/http/origins/http1/request-writer.ts';
 import { ResponseParser } from '../../../node/http/origins/http1/response-parser.ts';

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { StreamingBody, WINDOW_BYTES } from '../../../node/http/fills/streaming-body.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
@@ -72,7 +72,7 @@ describe('StreamingBody', () => {
           };
           const reading = readers.map(read);
           const pumped = (async () => {
-            for (let at = 0; at < size; ) {
+            for (let at = 0; at < size;) {
               const length = Math.min(size - at, 1 + Math.floor(random.float() * 200_000));
               body.push(content.subarray(at, at + length));
               at += length;

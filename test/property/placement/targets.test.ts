@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import type { PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { actionOf, locationOf } from '../../../protocol/sites/actions.ts';
 import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';

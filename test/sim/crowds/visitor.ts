@@ -172,7 +172,7 @@ class Connection implements ResponseReader {
   /** Adds a piece to the runs of its exchange. */
   #identify(piece: Uint8Array): void {
     const exchange = this.#exchange;
-    for (let rest = piece; rest.length > 0; ) {
+    for (let rest = piece; rest.length > 0;) {
       const longestOf = (editions: readonly Edition[]) => {
         const lengths = editions.map((one) => matchingBytes(one, exchange.offset + exchange.bytes, rest));
         const bytes = Math.max(0, ...lengths);

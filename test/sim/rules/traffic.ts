@@ -122,7 +122,7 @@ export class Traffic {
     });
     return (ms) => {
       const visits: Promise<unknown>[] = [];
-      for (let at = 0; visits.length < kind.visits; ) {
+      for (let at = 0; visits.length < kind.visits;) {
         // Some visitors arrive together, so that their requests collapse.
         at = visits.length > 0 && draws.chance(0.25) ? at + draws.between(0, 30) : draws.between(0, ms);
         visits.push(this.#wait(at).then(() => visit(this.#visitor(draws))));

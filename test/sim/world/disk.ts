@@ -113,7 +113,7 @@ function openFile(
       await wait(0.1);
       const { pages, length } = file;
       const end = Math.min(length, position + into.length);
-      for (let at = position; at < end; ) {
+      for (let at = position; at < end;) {
         const from = at % PAGE;
         const count = Math.min(PAGE - from, end - at);
         const page = pages.get(Math.floor(at / PAGE));
@@ -125,7 +125,7 @@ function openFile(
     },
     write: async (pieces, position) => {
       const bytes = pieces instanceof Uint8Array ? pieces : Buffer.concat(pieces);
-      for (let at = 0; at < bytes.length; ) {
+      for (let at = 0; at < bytes.length;) {
         const from = (position + at) % PAGE;
         const index = Math.floor((position + at) / PAGE);
         const before = file.pages.get(index);

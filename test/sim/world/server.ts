@@ -330,7 +330,7 @@ class Connection implements ServerEnd {
     let at = 0;
     this.#send([head]);
     for await (const source of body) {
-      for (const start = at; !this.#end; ) {
+      for (const start = at; !this.#end;) {
         if (fault?.at === at) {
           if (fault.kind === 'stall') await this.#wait(fault.ms);
           else this.end(fault.kind);

@@ -44,7 +44,7 @@ class Stream {
 
   /** A length of Infinity reads to the end of the stream. */
   *#take(length: number, use: (bytes: Buffer) => void): Reading<void> {
-    for (let left = length; ; ) {
+    for (let left = length; ;) {
       const part = this.#rest.subarray(0, left);
       this.#rest = this.#rest.subarray(part.length);
       use(part);
@@ -116,7 +116,7 @@ export class Tap {
   }
 
   *#readRequests(onRequest: (request: SeenRequest) => void): Reading<void> {
-    for (const stream = new Stream(); ; ) {
+    for (const stream = new Stream(); ;) {
       const { words, ...head } = yield* stream.head();
       const request: SeenRequest = { method: words[0] ?? '', target: words[1] ?? '', ...head };
       this.#unanswered.push(request);
@@ -126,7 +126,7 @@ export class Tap {
   }
 
   *#readResponses(): Reading<void> {
-    for (const stream = new Stream(); ; ) {
+    for (const stream = new Stream(); ;) {
       const { words, ...head } = yield* stream.head();
       const response: SeenResponse = { status: Number(words[1]), ...head };
       if (response.status < 200 && response.status !== 101) continue;

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { jsonEditor, type LinkEditor, pageEditor } from '../../../node/http/formats/index-links.ts';

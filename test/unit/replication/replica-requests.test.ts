@@ -49,7 +49,7 @@ describe('ReplicaRequests', () => {
     const all = Promise.all(
       Array.from({ length: 20 }, (_, number) => requests.send(PEER, request(number)).then(tagOf)),
     );
-    for (let answered = 0; answered < 20; ) {
+    for (let answered = 0; answered < 20;) {
       await settled();
       const { keys, reply } = calls.shift()!;
       const first = keys.slice(0, 5);

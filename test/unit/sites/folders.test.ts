@@ -1,5 +1,5 @@
 import { generateKeyPairSync } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { differencesOf } from '../../../node/admin/canary/difference.ts';
 import { explainRules } from '../../../node/admin/rpc/results/rules.ts';

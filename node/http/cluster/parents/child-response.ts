@@ -143,7 +143,7 @@ export class ChildResponse {
           bytes += piece.end - piece.start;
           continue;
         }
-        for (let at = 0; at < piece.length; ) {
+        for (let at = 0; at < piece.length;) {
           while (bytes >= this.#until) await this.#allowance();
           const sender = isLong ? this.#takeLink() : undefined;
           const most = sender

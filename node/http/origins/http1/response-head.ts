@@ -119,7 +119,7 @@ function strictFields(text: string, from: number): string[] | undefined {
   FIELD_LINES.lastIndex = from;
   if (!FIELD_LINES.test(text)) return undefined;
   const fields: string[] = [];
-  for (let at = from; at < text.length; ) {
+  for (let at = from; at < text.length;) {
     const colon = text.indexOf(':', at);
     const end = text.indexOf('\r', colon);
     fields.push(text.slice(at, colon).toLowerCase(), trimmedValue(text, colon + 1, end));

@@ -57,7 +57,7 @@ const QUOTED = / *"([^"]*(?:""[^"]*)*)" */y;
 /** Splits a row (RFC 4180). A quote that does not enclose a whole cell is text. */
 function cellsOf(line: string, separator: string): string[] {
   const cells: string[] = [];
-  for (let at = 0; at <= line.length; ) {
+  for (let at = 0; at <= line.length;) {
     QUOTED.lastIndex = at;
     const quoted = QUOTED.exec(line)?.[1];
     const isQuoted = quoted !== undefined && (line[QUOTED.lastIndex] ?? separator) === separator;

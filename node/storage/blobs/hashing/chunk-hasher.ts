@@ -36,7 +36,7 @@ export class ChunkHasher implements Hasher {
   add(pieces: readonly Uint8Array[]): Hashed {
     const chunks: BlobHash[] = [];
     for (const piece of pieces)
-      for (let at = 0; at < piece.length; ) {
+      for (let at = 0; at < piece.length;) {
         const part = piece.subarray(at, at + CHUNK_BYTES - this.#length);
         this.#hash.update(part);
         at += part.length;

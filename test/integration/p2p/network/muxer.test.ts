@@ -75,7 +75,7 @@ function joined() {
 function frames(end: End, type: number): number {
   const all = Buffer.concat(end.sent);
   let count = 0;
-  for (let at = 0; at < all.length; ) {
+  for (let at = 0; at < all.length;) {
     if (all[at + 1] === type) count += 1;
     at += 12 + (all[at + 1] === 0 ? all.readUInt32BE(at + 8) : 0);
   }

@@ -1,5 +1,5 @@
 import { generateKeyPairSync } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { encodeCharter, openCharter } from '../../../../protocol/cluster/charter/document.ts';
 import { admission } from '../../../../protocol/cluster/membership/admission.ts';

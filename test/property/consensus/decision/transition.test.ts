@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { resolve } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { digestOf } from '../../../../protocol/consensus/agreement/header.ts';
 import { Plan, popsOf } from '../../../../protocol/consensus/decision/plan.ts';

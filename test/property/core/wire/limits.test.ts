@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type * as v from 'valibot';
 import { describe, expect, it } from 'vitest';
 import { PROTOCOLS, TOPICS } from '../../../../node/p2p/network/protocols.ts';

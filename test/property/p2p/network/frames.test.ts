@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { CALL, CANCEL, frameReader, HEADER_BYTES } from '../../../../node/p2p/network/frames.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';

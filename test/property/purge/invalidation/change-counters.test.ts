@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { ChangeCounters } from '../../../../node/http/threads/change-counters.ts';
 import type { BlobHash, ResourceKey } from '../../../../protocol/core/ids.ts';

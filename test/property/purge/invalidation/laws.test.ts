@@ -55,7 +55,7 @@ describe('Versions', () => {
     fc.assert(
       fc.property(
         fc.array(version, { minLength: 1, maxLength: 12 }),
-        fc.infiniteStream(fc.nat()),
+        fc.iterator(fc.nat()),
         (list, draws) => {
           const one = new Versions(
             () => false,
@@ -66,7 +66,7 @@ describe('Versions', () => {
             () => false,
             () => 0,
           );
-          const shuffled = [...list, ...list].sort(() => (draws.next().value % 2 ? 1 : -1));
+          const shuffled = [...list, ...list].sort(() => (draws.next().value! % 2 ? 1 : -1));
           for (const each of shuffled) other.merge(id, each);
           expect(other.get(id)).toEqual(one.get(id));
         },

@@ -300,7 +300,7 @@ function drawSteps(draws: SeededDraws, page: Page, index: number, pops: number):
   const wish = draws.chance(0.3) ? draws.pick(WISHES) : undefined;
   const crowding = draws.pick(isLarge ? [0.2, 0.6] : [0, 0.05, 0.25]);
   const steps: Step[] = [];
-  for (let at = draws.between(0, 2_000); at < PLOT_MS; ) {
+  for (let at = draws.between(0, 2_000); at < PLOT_MS;) {
     const add = (action: Action, afterMs: number) => steps.push({ ...action, at: at + afterMs, page });
     const person = draws.pick(audience);
     const events = draws.chance(unrest) ? draws.pick(troubles)(draws, pops) : [];

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { Source } from '../../../../node/http/cache/source.ts';
 import { BatchingSink, SeenRequests } from '../../../../node/http/tap/sinks.ts';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { isHit } from '../../../../node/cli/demo/cluster/clients.ts';
 import { network } from '../../../../node/cli/demo/cluster/resolver.ts';

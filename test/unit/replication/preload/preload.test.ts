@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { absenceOf, type PreloadNeeds } from '../../../../node/admin/rpc/results/preload.ts';
 import type { PopId, RegionId, SiteId } from '../../../../protocol/core/ids.ts';
