@@ -6,6 +6,7 @@ import { ERRORS } from '../../../protocol/core/errors.ts';
 import type { Config } from '../../config/config.ts';
 import { endpointOf } from '../../config/transfer.ts';
 import { CANNOT_FOLLOW } from '../../p2p/network/incompatibility.ts';
+import { checkBuffers, tcpBuffers } from './buffers.ts';
 import type { DaemonReport } from './daemon.ts';
 import { checkPopExpiry } from './documents.ts';
 import {
@@ -24,7 +25,10 @@ const UNREACHABLE = 'Start that PoP, and open its p2p.listen port (TCP 7400) in 
 const NOTICED_MS = 50;
 
 /** Checks the peers of the daemon. Without any, checks whether the bootstrap addresses accept connections. */
-export async function checkPeers({ p2p }: Config, daemon: DaemonReport | undefined): Promise<Finding[]> {
+export async function checkPeers(
+  { p2p, capacity, mirror }: Config,
+  daemon: DaemonReport | undefined,
+): Promise<Finding[]> {
   if (!daemon || daemon.peers.length === 1)
     return mapConcurrently(p2p.bootstrap, (address) => probe(address, p2p.listen));
   const { peers, agreement, homeWaitMs } = daemon.status;
@@ -61,7 +65,7 @@ export async function checkPeers({ p2p }: Config, daemon: DaemonReport | undefin
     const expiry = certificateExpires === null ? undefined : checkPopExpiry(name, certificateExpires);
     if (expiry?.remedy) findings.push(expiry);
   }
-  return findings;
+  return [...findings, ...checkBuffers(daemon.peers, capacity.bandwidth ?? mirror.bandwidth, tcpBuffers())];
 }
 
 async function probe(address: string, listen: readonly string[]): Promise<Finding> {
