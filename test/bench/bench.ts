@@ -43,6 +43,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   premiere: () => import('./premiere/premiere.ts'),
   race: () => import('./race/race.ts'),
   'race browser': () => import('./race/browser/browser.ts'),
+  spread: () => import('./spread/spread.ts'),
   store: () => import('./store/store.ts'),
   utility: () => import('./utility.ts'),
 };

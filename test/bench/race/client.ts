@@ -17,11 +17,11 @@ export interface Download {
 export class Clients {
   readonly #pool: Pool;
 
-  constructor(address: string, port: number) {
+  constructor(address: string, port: number, timeoutMs = TIMEOUT_MS) {
     this.#pool = new Pool(`http://${address}:${port}`, {
-      headersTimeout: TIMEOUT_MS,
-      bodyTimeout: TIMEOUT_MS,
-      keepAliveTimeout: TIMEOUT_MS,
+      headersTimeout: timeoutMs,
+      bodyTimeout: timeoutMs,
+      keepAliveTimeout: timeoutMs,
     });
   }
 
@@ -34,7 +34,7 @@ export class Clients {
   }
 
   /** Requests a file, and checks every byte. Never rejects. */
-  download({ pop, client, path, startBytes, cookie }: Request, file: File): Promise<Download> {
+  download({ pop, client, path, startBytes, leavesAt, cookie }: Request, file: File): Promise<Download> {
     const headers = {
       host: HOST,
       'x-forwarded-for': clientAddress(pop, client),
@@ -69,6 +69,9 @@ export class Clients {
             if (!chunk.equals(rest.subarray(0, chunk.length))) controller.abort(new Error('wrong bytes'));
             rest = rest.subarray(chunk.length);
             if (startBytes && file.size - rest.length >= startBytes) startedAt ??= performance.now();
+            if (!leavesAt || file.size - rest.length < leavesAt) return;
+            finish();
+            controller.abort(new Error('left'));
           },
           onResponseEnd: () => finish(rest.length > 0 ? 'short body' : undefined),
           onResponseError: (_, error) => finish(error.message),

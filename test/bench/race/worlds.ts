@@ -6,6 +6,7 @@ export const POPS = 5;
 export const ORIGIN = POPS;
 /** Site of the clients that have addresses of their own. For distances, those of each further region count as the next site. */
 export const CLIENTS = ORIGIN + 1;
+export const SITES = CLIENTS + POPS;
 const LAST_MILE_MS = 10;
 export const firstPops = (length: number): number[] => Array.from({ length }, (_, pop) => pop);
 export const ALL_POPS: readonly number[] = firstPops(POPS);
@@ -25,6 +26,8 @@ export interface World {
   readonly uplinkMbit?: number | undefined;
   /** The same for each PoP. */
   readonly linksMbit?: readonly number[];
+  /** Whether these rates also limit what a site receives. Bare acknowledgments then pass all queues, as under fair queueing. */
+  readonly isDuplex?: boolean;
   /** Chance that a path loses a TCP segment. */
   readonly loss?: number | undefined;
 }

@@ -13,6 +13,8 @@ export interface Stage {
 export interface Server {
   readonly name: string;
   readonly pid: number | undefined;
+  /** Ends it without notice. */
+  kill(): void;
   /** Counts the calls to other PoPs since the start. A protocol may appear more than once. */
   calls?(): Promise<[protocol: string, count: number][]>;
   /** Returns texts that explain a run, by file extension. */

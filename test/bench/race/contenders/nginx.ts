@@ -53,11 +53,27 @@ const configOf = (listen: string, upstream: string, tick: string, budget: number
     }
   }`);
 
-/** Starts nginx at every PoP. For `nginx-shield`, they fetch through a further one near the origin. */
-export function startNginx(contender: ContenderName, { plan, network, directory }: Stage): Promise<Server[]> {
-  const shieldSite = plan.isEvent ? 0 : ORIGIN;
+interface Tuning {
+  /** Whether the PoPs fetch through a further nginx near the origin. */
+  readonly hasShield: boolean;
+  /** Further directives for the cached location. */
+  readonly further: string;
+}
+
+function usualTuning(contender: ContenderName, { plan }: Stage): Tuning {
   const hasPlayers = plan.load.requests.some(({ startBytes }) => startBytes);
   const further = (plan.isEvent ? FOR_EVENTS : '') + (hasPlayers ? FOR_PLAYERS : '');
+  return { hasShield: contender === 'nginx-shield', further };
+}
+
+/** Starts nginx at every PoP. */
+export function startNginx(
+  contender: ContenderName,
+  stage: Stage,
+  { hasShield, further } = usualTuning(contender, stage),
+): Promise<Server[]> {
+  const { plan, network, directory } = stage;
+  const shieldSite = plan.isEvent ? 0 : ORIGIN;
   const start = async (site: number, service: Service, upstream: Service): Promise<Server> => {
     const name = service === 'shield' ? service : plan.world.pops[site]!;
     const home = join(directory, name);
@@ -78,10 +94,14 @@ export function startNginx(contender: ContenderName, { plan, network, directory 
     const client = new Client(`http://${listen}`);
     const tick = async () => (await client.request({ method: 'GET', path: '/tick' })).body.dump();
     await until(`nginx listens on ${listen}`, () => tick().then(() => true));
-    setInterval(tick, TICK_MS);
-    return { name, pid, details: async () => ({ log: readFileSync(join(home, 'log'), 'utf8') }) };
+    const ticking = setInterval(tick, TICK_MS);
+    const kill = () => {
+      clearInterval(ticking);
+      // The master ends its worker at once.
+      process.kill(pid!, 'SIGTERM');
+    };
+    return { name, pid, kill, details: async () => ({ log: readFileSync(join(home, 'log'), 'utf8') }) };
   };
-  const hasShield = contender === 'nginx-shield';
   const pops = plan.world.pops.map((_, pop) => start(pop, 'http', hasShield ? 'shield' : 'origin'));
   return Promise.all(hasShield ? [...pops, start(shieldSite, 'shield', 'origin')] : pops);
 }

@@ -103,6 +103,7 @@ export async function startPresage({ plan, network, directory }: Stage): Promise
   return daemons.map((daemon, pop) => ({
     name: identities[pop]!.name,
     pid: daemon.process.pid,
+    kill: () => void daemon.process.kill('SIGKILL'),
     calls: async () =>
       [...(await metricsOf(pop)).matchAll(CALLS)].map(([, protocol = '', count]) => [
         protocol,

@@ -9,8 +9,9 @@ const NOISE_BYTES = 32 << 20;
 
 /** A file of the origin. */
 export interface File {
-  /** Bytes, at most 16 MiB. */
   readonly size: number;
+  /** Decides on the bytes. Default: the path. */
+  readonly name?: string;
   /** Content-Type. Default: `application/octet-stream`. */
   readonly type?: string;
   /** The body. Default: random bytes, which cannot be compressed. */
@@ -44,6 +45,8 @@ export interface Request {
   readonly parts?: readonly Part[];
   /** Set for a player, which requests `bytes=0-`. Its time counts until it has this many bytes. */
   readonly startBytes?: number;
+  /** Bytes after which the client leaves. */
+  readonly leavesAt?: number;
   readonly cookie?: string;
   /** Row of the table of single requests. */
   readonly label?: string;
@@ -110,10 +113,12 @@ export function versionOf(path: string, { changes, lifetimeS }: File, at: number
 let noise: Buffer | undefined;
 
 /** Returns the body of a version. Bodies are parts of one random sequence, so they cost no time and no memory. */
-export function bodyOf(path: string, { size, text }: File, version: number): Buffer {
+export function bodyOf(path: string, { size, text, name = path }: File, version: number): Buffer {
   if (text !== undefined) return Buffer.from(text);
   const key = Buffer.alloc(16);
-  noise ??= createCipheriv('aes-128-ctr', key, key).update(Buffer.alloc(NOISE_BYTES));
-  const offset = hash32(`${version} ${path}`) % (NOISE_BYTES / 2);
+  const length = Math.max(NOISE_BYTES, NOISE_BYTES / 2 + size);
+  if (!noise || noise.length < length)
+    noise = createCipheriv('aes-128-ctr', key, key).update(Buffer.alloc(length));
+  const offset = hash32(`${version} ${name}`) % (NOISE_BYTES / 2);
   return noise.subarray(offset, offset + size);
 }

@@ -2,11 +2,13 @@ import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { openSync, writeFileSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
-import { CLIENTS, ORIGIN, type World } from '../worlds.ts';
+import { CLIENTS, ORIGIN, SITES, type World } from '../worlds.ts';
 import type { Counters, DelayLineTask } from './delay-line.ts';
 import { Namespace, systemCall } from './namespaces.ts';
 import {
   addressOf,
+  CONTENDERS,
+  CONTENDERS_MAX,
   type ContenderName,
   FIRST_PORT,
   gatewayOf,
@@ -89,6 +91,7 @@ export class Network {
     bytes: sharedArray(PORTS),
     connections: sharedArray(PORTS),
     exchanges: sharedArray(PORTS),
+    sent: sharedArray(CONTENDERS_MAX * SITES),
     backbone: sharedArray(1),
     lateness: sharedArray(LATE_MAX_MS + 1),
   };
@@ -143,6 +146,10 @@ export class Network {
     const index = portOf(contender, service) - FIRST_PORT;
     const { bytes, connections, exchanges } = this.#counters;
     return { bytes: bytes[index]!, connections: connections[index]!, exchanges: exchanges[index]! };
+  }
+
+  sentBytes(contender: ContenderName, site: number): number {
+    return this.#counters.sent[CONTENDERS.indexOf(contender) * SITES + site]!;
   }
 
   /** Returns the bytes between the PoPs and the origin's site, on all ports. */
