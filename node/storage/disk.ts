@@ -52,10 +52,16 @@ class Directory implements Disk {
 
   async #create(path: string): Promise<FileHandle> {
     const file = await withFolder(path, () => open(path, 'w+'));
+    await using failing = new AsyncDisposableStack();
+    failing.use(file);
     await syncDirectory(this.#path);
+    failing.move();
     return file;
   }
 }
+
+/** Node ends the process if it collects an open handle. The files of a disk that hangs are given up without being closed. */
+const abandoned = new FinalizationRegistry<FileHandle>((file) => void file.close().catch(() => undefined));
 
 class File implements DiskFile {
   readonly #path: string;
@@ -64,6 +70,7 @@ class File implements DiskFile {
   constructor(path: string, file: FileHandle) {
     this.#path = path;
     this.#file = file;
+    abandoned.register(this, file);
   }
 
   isDeleted(): boolean {

@@ -188,12 +188,8 @@ export class OldBlobs {
 const sizeOf = (names: readonly BlobName[]): number => names.reduce((sum, { size }) => sum + size, 0);
 
 async function withFile<T>(path: string, flags: string, use: (file: FileHandle) => Promise<T>): Promise<T> {
-  const file = await open(path, flags, 0o600);
-  try {
-    return await use(file);
-  } finally {
-    await file.close();
-  }
+  await using file = await open(path, flags, 0o600);
+  return await use(file);
 }
 
 /** Returns undefined if a file is missing or damaged. Other errors, such as missing permissions, must cost no data. */

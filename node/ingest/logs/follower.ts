@@ -108,7 +108,10 @@ export class LogFollower {
 
   async #open(path: string): Promise<Followed> {
     const handle = await open(path);
+    await using failing = new AsyncDisposableStack();
+    failing.use(handle);
     const { ino: inode } = await handle.stat();
+    failing.move();
     const file = { handle, inode, offset: 0, head: '', activeAt: this.#deps.clock.monotonic() };
     this.#files.add(file);
     return file;

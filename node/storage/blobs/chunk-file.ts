@@ -95,7 +95,10 @@ export class ChunkFile {
     const { size, encrypted } = name;
     const opening = async () => {
       const file = await (isWhole ? open(files.path(name), 'r') : open(files.partial(name), 'r+'));
+      await using failing = new AsyncDisposableStack();
+      failing.use(file);
       const salt = encrypted ? await readExactly(file, SALT_AT, SALT_BYTES) : undefined;
+      failing.move();
       return new ChunkFile(files.calls, size, file, salt && new ChunkCipher(encryptionKey, salt), isWhole);
     };
     return files.calls.run(opening, (late) => late.#file.close());

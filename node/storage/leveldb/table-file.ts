@@ -39,12 +39,8 @@ export async function checkTable(path: string): Promise<'intact' | 'damaged' | '
 const endOf = ({ offset, size }: Block): number => offset + size + TRAILER_BYTES;
 
 async function disable(path: string, blocks: readonly Block[]): Promise<void> {
-  const file = await open(path, 'r+');
-  try {
-    for (const { offset, size } of blocks) await file.write(Uint8Array.of(DISABLED), 0, 1, offset + size);
-  } finally {
-    await file.close();
-  }
+  await using file = await open(path, 'r+');
+  for (const { offset, size } of blocks) await file.write(Uint8Array.of(DISABLED), 0, 1, offset + size);
 }
 
 const CRC_TABLE = Int32Array.from({ length: 256 }, (_, byte) => {
