@@ -10,6 +10,8 @@ export interface TestOrigin {
   readonly url: string;
   /** Number of requests by path. */
   readonly asked: Map<string, number>;
+  /** Number of responses with status 304. */
+  notModified: number;
   versions: Map<string, number>;
   maxAge: number;
   sizeOf: (path: string) => number;
@@ -35,6 +37,7 @@ export async function startOrigin({ sendsDate = true } = {}): Promise<TestOrigin
   const origin: TestOrigin = {
     url: '',
     asked,
+    notModified: 0,
     versions: new Map(),
     maxAge: 3_600,
     sizeOf: () => 4_000,
@@ -71,6 +74,7 @@ export async function startOrigin({ sendsDate = true } = {}): Promise<TestOrigin
       ),
     };
     if (request.headers['if-none-match'] === etag) {
+      origin.notModified += 1;
       response.writeHead(304, headers).end();
       return;
     }

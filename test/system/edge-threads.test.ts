@@ -166,7 +166,11 @@ describe.skipIf(process.platform !== 'linux')('An edge with two threads', () => 
     while ((await statesOf()).some(({ hits }) => hits === 0))
       for (const client of groups[0] ?? []) await ask(client);
     const held: ServerResponse[] = [];
-    origin.handler = (_request, response) => void held.push(response);
+    // Send the head at once, or a request would soon count as a long poll.
+    origin.handler = (_request, response) => {
+      response.writeHead(200, { 'cache-control': 'no-store', 'content-length': 2 }).write('.');
+      held.push(response);
+    };
     const statuses: number[] = [];
     const answers: Promise<unknown>[] = [];
     for (const client of groups.flat()) {
@@ -175,7 +179,7 @@ describe.skipIf(process.platform !== 'linux')('An edge with two threads', () => 
         .poll(() => held.length + statuses.length, { interval: 5, timeout: 10_000 })
         .toBe(answers.length);
     }
-    for (const response of held) response.writeHead(200, { 'cache-control': 'no-store' }).end('.');
+    for (const response of held) response.end('.');
     await Promise.all(answers);
     expect(statuses).toEqual([429, 429, ...Array(8).fill(200)]);
   });

@@ -38,12 +38,14 @@ async function setUp() {
     await until('TLS works', async () => !!(await pebble.handshake(httpsOf(pop), HOST)));
     const outcomes: string[] = [];
     for (const path of Object.keys(SIZES)) {
-      const before = origin.asked.get(path);
+      const [before, notModified] = [origin.asked.get(path), origin.notModified];
       const request = get(httpsOf(pop) + path, { ca: pebble.root, headers: { host: HOST }, agent: false });
       const [response] = (await once(request, 'response')) as [IncomingMessage];
       await once(response.resume(), 'end');
       expect(response.statusCode).toBe(200);
-      outcomes.push(origin.asked.get(path) === before ? 'hit' : 'miss');
+      outcomes.push(
+        origin.asked.get(path) === before ? 'hit' : origin.notModified > notModified ? '304' : 'miss',
+      );
     }
     return outcomes;
   };
@@ -104,8 +106,9 @@ describe('A standalone PoP keeps its responses, purges and certificate', () => {
     const toml = readFileSync(join(directory, 'operator/charter.toml'), 'utf8');
     writeFileSync(join(directory, 'old.toml'), toml.replace(', "b"', ''));
     expect((await presage('apply old.toml --dry-run')).said).toContain('`regions` lacks b');
+    // A member that starts alone cannot know whether it has missed a purge.
     await Promise.all([first.stop('SIGKILL'), second.stop('SIGKILL')]);
-    expect((await outcomesAt(await start('a', flags))).slice(0, 3)).toEqual(['miss', 'hit', 'hit']);
+    expect((await outcomesAt(await start('a', flags))).slice(0, 3)).toEqual(['miss', '304', '304']);
     expect((await invite(' --replace')).said).toContain('The cluster decides');
     expect((await presage('apply operator/charter.toml')).said).toContain('Unchanged');
     expect(pebble.issued()).toBe(1);
@@ -124,7 +127,7 @@ describe('A standalone PoP keeps its responses, purges and certificate', () => {
     await presage(`keys invite a b --bootstrap 127.0.0.1:${peerPort}`);
     await first.stop();
     const member = await joinAs('a', flags);
-    expect(await outcomesAt(member), member.log()).toEqual(KEPT);
+    expect(await outcomesAt(member), member.log()).toEqual(['304', '304', '304', 'miss', 'miss']);
     await startSecond();
     await member.stop();
     expect(await outcomesAt(await joinAs('a', flags))).toEqual(['miss', 'hit', 'hit', 'hit', 'hit']);

@@ -70,7 +70,7 @@ describe('A cluster with a hostile client', () => {
     // The other PoP is the parent of about half of these URLs.
     const sockets = Array.from({ length: 200 }, (_, n) => {
       const socket = connect({ host: '127.0.0.1', port: portOf(pop.ready.http), localAddress: HOSTILE });
-      socket.write(`GET /slow${n} HTTP/1.1\r\nHost: files.example\r\n\r\n`);
+      socket.write(`GET /slow${n}.png HTTP/1.1\r\nHost: files.example\r\n\r\n`);
       return socket;
     });
     await expect.poll(() => limit('client.requests')).toMatchObject({ used: 200 });
@@ -78,7 +78,7 @@ describe('A cluster with a hostile client', () => {
     expect(await limit('client.shield')).toMatchObject({ used: 64 });
     await expect.poll(() => open).toBe(200);
     for (const socket of sockets) socket.resetAndDestroy();
-    // Fills that have reached the origin go on: 128 of the network at its PoP, and those at the parent.
+    // Fills of static files that have reached the origin go on: 128 of the network at its PoP, and those at the parent.
     await expect.poll(() => open).toBe(128 + 64);
     for (const response of slow) response.writeHead(200, { 'cache-control': 'max-age=600' }).end('slow');
     await expect.poll(() => open).toBe(0);

@@ -70,7 +70,7 @@ describe('Code for older releases', () => {
     for (const { file, code } of sources)
       for (const [, asked, listed] of code.matchAll(gate)) {
         const name = asked ?? listed ?? '';
-        const home = sources.find((one) => one.code.includes(`export const ${name} `));
+        const home = sources.find((one) => new RegExp(`export const ${name}\\b`).test(one.code));
         if (!home || commonVersion((await import(join(ROOT, home.file)))[name], spoken))
           expired.push(`${file}: ${name}`);
       }

@@ -100,7 +100,9 @@ describe('The actor for releases', () => {
     for (const pop of cluster.pops) cluster.fail(pop, 'releases');
     await cluster.pass(15_000);
     expect(cluster.pops.map(({ metrics }) => metrics.sum('actor_restarts_total'))).toEqual([1, 1, 1]);
-    expect([await statesOf(id), cluster.origin.served]).toEqual([ALL_CONFIRMED, FILES.length]);
+    expect(await statesOf(id)).toEqual(ALL_CONFIRMED);
+    // The failure cancels the downloads in progress, which are then repeated.
+    expect(cluster.origin.served).toBeLessThan(2 * FILES.length);
   });
 
   it('keeps the files through a failure, and answers the command that waited behind it', async () => {

@@ -137,6 +137,7 @@ const withStore = <T>(config: Config, use: (store: Store) => Promise<T>): Promis
       await store.replicas.close();
       await store.blobs.close();
       await store.notices.close();
+      await store.archive.close();
     }
   });
 

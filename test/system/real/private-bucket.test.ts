@@ -6,7 +6,7 @@ import { type Daemon, http, startDaemon, until } from '../../e2e/daemon.ts';
 import { installed } from '../../support/programs.ts';
 import { KEY, presign, S3_PROGRAMS, SECRET, s3Client, serveS3 } from './programs/s3.ts';
 import { Relay } from './relay.ts';
-import { Stage, writeFiles } from './stage.ts';
+import { Stage, settle, writeFiles } from './stage.ts';
 
 const MIB = 1024 ** 2;
 /** The film is read in ranges that do not coincide with its slices. */
@@ -36,6 +36,7 @@ describe.runIf(installed(...S3_PROGRAMS))('A private bucket', () => {
       appendFileSync(join(buckets, 'site/film.mp4'), bytes);
       ranges.push({ range: `bytes=${start}-${start + bytes.length - 1}`, hash: sha256(bytes) });
     }
+    settle(join(buckets, 'site/film.mp4'));
     bucket = await Relay.start(stage, { port: await serveS3(stage, buckets) });
     secrets = stage.folder('secrets');
     const config = `secrets.directory = "${secrets}"

@@ -1,6 +1,6 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import type { Server } from 'node:http';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -87,10 +87,17 @@ export class Stage {
 }
 
 /** Writes files below a directory, with their folders. */
+/** Dates a file a day back. One that may still be being uploaded gets a shorter lifetime from a preset. */
+export function settle(path: string): void {
+  const yesterday = new Date(Date.now() - 86_400_000);
+  utimesSync(path, yesterday, yesterday);
+}
+
 export function writeFiles(directory: string, files: Readonly<Record<string, string | Buffer>>): void {
   for (const [name, content] of Object.entries(files)) {
     mkdirSync(dirname(join(directory, name)), { recursive: true });
     writeFileSync(join(directory, name), content);
+    settle(join(directory, name));
   }
 }
 

@@ -73,6 +73,8 @@ describe.runIf(installed(...WORDPRESS_PROGRAMS, 'chromium'))('The preset wordpre
 
   it('serves a new post at every PoP at once, with the example plugin', async () => {
     const frontPages = () => Promise.all(POPS.map(async (pop) => (await (await guest(pop)).get('/')).text));
+    // The page reaches further addresses once the origin has confirmed it.
+    await frontPages();
     await frontPages();
     await wordpress.publish(['unannounced']);
     for (const text of await frontPages()) expect(text).not.toContain('Text of unannounced');
