@@ -22,6 +22,7 @@ Simulates one cluster per seed on virtual time. Prints each failed seed with a c
                  crowds for clients that overlap on files while origins break and machines run short,
                  or operations for machines that come and go
   --kinds LIST   Comma-separated kinds of resources in the world rules (default: drawn from the seed)
+  --basic        Draw no presets, folders or other twists in the worlds rules, logins and crowds
   --only REGEX   Count only the matching violations in the worlds logins and crowds
   --stories N    Number of violations whose shortest history those worlds print (default: 3)
   --workers N    Number of processes (default: one per core)
@@ -36,6 +37,7 @@ const { values } = parseArgs({
     'max-pops': { type: 'string' },
     faults: { type: 'string' },
     kinds: { type: 'string' },
+    basic: { type: 'boolean', default: false },
     only: { type: 'string', default: '' },
     stories: { type: 'string', default: '3' },
     world: { type: 'string', default: 'cluster' },
@@ -64,6 +66,7 @@ const options = {
   seeds: number('seeds', values.seeds),
   from: number('from', values.from),
   pops: optional('pops'),
+  basic: values.basic,
   verbose: values.verbose,
 };
 if (values.world === 'agreement') process.exitCode = runConsensus(options) > 0 ? 1 : 0;

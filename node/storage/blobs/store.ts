@@ -16,7 +16,6 @@ import { bytesOf, type Extent, type FileStamp, type Piece } from '../../../proto
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { preparePageCache } from '../../platform/page-cache.ts';
 import type { DiskSet } from '../disks/disk-set.ts';
-import type { ArrivingBody, DiskSpace } from '../disks/space.ts';
 import { checkManifest, FINISHED } from './assembler.ts';
 import { ChunkCipher } from './cipher.ts';
 import { BlobFiles, diskError } from './files.ts';
@@ -218,7 +217,7 @@ class FileBlobs implements Blobs {
     // Only a large body has a follower.
     const hasher = follower ? this.#hashing.hasher() : new ChunkHasher();
     const host = this.#host(disk);
-    const arriving = arrivingOn(host.space, options);
+    const arriving = host.space.begin(options);
     return new Spool({ ...host, path, cipher, hasher, arriving, size: options?.size }, follower);
   }
 
@@ -426,11 +425,4 @@ class FileBlobs implements Blobs {
     this.#deps.metrics.gauge('blobs_disk_bytes', this.usage().diskBytes);
     this.#deps.metrics.gauge('blobs_memory_bytes', this.#memory.usedBytes);
   }
-}
-
-/** Returns the count that keeps a body, with those that arrive beside it, from emptying the store. A slice needs none. */
-function arrivingOn(space: DiskSpace, options: StoreOptions | undefined): ArrivingBody | undefined {
-  const { isUnsized, optionalBytes = 0 } = options ?? {};
-  if (isUnsized) return space.beginUnsized();
-  return optionalBytes > CHUNK_BYTES ? space.beginSized(optionalBytes) : undefined;
 }

@@ -1,4 +1,5 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
+import { CHUNK_BYTES, type StoreOptions } from '../../../protocol/core/ports/blobs.ts';
 
 /** Share of the budget up to which bodies that arrive together may evict other files. */
 const ARRIVING_SHARE = 1 / 4;
@@ -94,6 +95,13 @@ export class DiskSpace {
     this.#awaited += bytes;
     if (this.#waiters.push(waiter) === 1) void this.#serve();
     return waiter.promise;
+  }
+
+  /** Returns the count that keeps a body, with those that arrive beside it, from emptying the store. A slice needs none. */
+  begin(options: StoreOptions | undefined): ArrivingBody | undefined {
+    const { isUnsized, optionalBytes = 0 } = options ?? {};
+    if (isUnsized) return this.beginUnsized();
+    return optionalBytes > CHUNK_BYTES ? this.beginSized(optionalBytes) : undefined;
   }
 
   /**

@@ -1,4 +1,4 @@
-import { createCipheriv, hash } from 'node:crypto';
+import { createCipheriv, createHash, hash } from 'node:crypto';
 import { type File, type Member, MIB, type Person, type ServerName, type Setup } from './plot.ts';
 
 // An *edition* is one body that a URL has had, for some of its clients. All bodies are windows on one ring of random bytes.
@@ -25,6 +25,8 @@ export interface Revision {
   /** The revision whose validator it has. */
   readonly validatorOf: { readonly number: number; readonly at: number };
   readonly isRemoved: boolean;
+  /** Whether only the server `moved` has it. */
+  readonly isMoved?: true;
 }
 
 export const FIRST_REVISION: Revision = {
@@ -44,6 +46,9 @@ export interface Edition {
   readonly size: number;
   readonly offset: number;
 }
+
+/** The origin also allows a request that states no address, because the PoPs are in its own network. */
+export const isInOffice = (address: string | undefined): boolean => address?.startsWith('10.0.') ?? true;
 
 /** A copy of a file. */
 export interface Target {
@@ -72,7 +77,7 @@ export function editionAt(
     owner: isOwn ? person : undefined,
     isMirrored,
     size: size + (grows ? (revision.number - 1) * GROWTH_BYTES : 0),
-    offset: hash('sha256', `${path} ${name}`, 'buffer').readUInt32BE() % RING_BYTES,
+    offset: file.digest ? 0 : hash('sha256', `${path} ${name}`, 'buffer').readUInt32BE() % RING_BYTES,
   };
 }
 
@@ -90,9 +95,16 @@ export function editionFor(
 }
 
 /** Returns the bytes from `start` on: `length` of them, or a window if that is less. They must not be changed. */
-export function bytesAt({ offset }: Edition, start: number, length: number): Buffer {
+export function bytesAt({ offset }: Pick<Edition, 'offset'>, start: number, length: number): Buffer {
   const from = (offset + start) % RING_BYTES;
   return RING.subarray(from, from + Math.min(length, WINDOW_BYTES));
+}
+
+/** Returns the SHA-256 of a layer. */
+export function digestOf(size: number): string {
+  const state = createHash('sha256');
+  for (let at = 0; at < size; at += WINDOW_BYTES) state.update(bytesAt({ offset: 0 }, at, size - at));
+  return state.digest('hex');
 }
 
 /** Returns how many bytes at the start of a piece are those that an edition has from `start` on. */

@@ -41,6 +41,9 @@ export const MARKS: Readonly<Record<string, Mark>> = {
   ),
   'pull from a peer': ({ pulledBytes }) => pulledBytes.some((bytes) => bytes > MIB),
   'through a parent': counted('shielded_requests_total answered'),
+  'through a relay': counted('relayed_bytes_total'),
+  'relay that is left': counted('relay_failures_total'),
+  'bytes of a twin': counted('twin_bytes_total'),
   'continued after a break': ({ fetches, exchanges }) =>
     fetches.some(
       ({ fault, path, start, end }) =>
@@ -58,6 +61,9 @@ export const MARKS: Readonly<Record<string, Mark>> = {
   'after a 404': fromSecond('mirror'),
   redirect: fromSecond('redirect'),
   'file host': fromSecond('file host'),
+  'new origin': fetched(({ server, bytes }) => server === 'moved' && bytes > 0),
+  'hit under a preset': got(/; hit; detail=.*(?:static|wordpress)\//),
+  folder: fetched(({ server }) => server === 'main'),
   audit: counted('audits_total'),
   replication: counted('pulled_bytes_total plan'),
   'wait for the processor': counted('peak http.fetches'),

@@ -1,6 +1,6 @@
 import { EPOCH_MS, type VirtualClock } from '../world/clock.ts';
 import { pause, type Reply, type ServerRequest, VirtualServer } from '../world/server.ts';
-import { bytesAt, type Edition, editionAt, PREVIEW_BYTES, type Target } from './editions.ts';
+import { bytesAt, type Edition, editionAt, isInOffice, PREVIEW_BYTES, type Target } from './editions.ts';
 import { type Event, type Fetch, type History, revisionsOf } from './history.ts';
 import { type Action, type Change, type Person, pathOf, SERVERS, type ServerName } from './plot.ts';
 
@@ -12,7 +12,7 @@ const SEND_TIMEOUT_MS = 60_000;
 
 type Breaking = Event & { readonly action: Extract<Action, { type: 'break' | 'stall' }> };
 
-/** Two web servers with static files. They record all that they are asked and send. */
+/** Web servers with static files. They record all that they are asked and send. */
 export class Origins {
   readonly servers: Readonly<Record<ServerName, VirtualServer>>;
   /** The virtual time that is 0 in the history. */
@@ -27,7 +27,7 @@ export class Origins {
     const { originMs, originBytesPerMs, keepsAlive, cutOff } = history.plot.setup;
     const server = (name: ServerName) =>
       new VirtualServer(clock, (request) => this.#handle(name, request), {
-        state: (pop) => (pop === cutOff || (name === 'own' && this.#has('down')) ? 'refusing' : 'up'),
+        state: (pop) => ((pop === cutOff && name !== 'main') || this.#has(name, 'down') ? 'refusing' : 'up'),
         delayMs: (pop) => originMs[pop] ?? 0,
         bytesPerSecond: 1_000 * originBytesPerMs,
         sendTimeoutMs: SEND_TIMEOUT_MS,
@@ -35,26 +35,38 @@ export class Origins {
       });
     this.#history = history;
     this.#clock = clock;
-    this.servers = { own: server('own'), second: server('second') };
+    this.servers = {
+      own: server('own'),
+      second: server('second'),
+      moved: server('moved'),
+      main: server('main'),
+    };
   }
 
   get now(): number {
     return this.#clock.now - this.epoch;
   }
 
-  change(path: string, how: Change, keepsValidator = false): void {
+  change(path: string, how: Change | 'move', keepsValidator = false): void {
     const revisions = revisionsOf(this.#history, path);
     const last = revisions.at(-1)!;
     const next = { at: this.now, number: last.number + 1 };
     const validatorOf = keepsValidator ? last.validatorOf : next;
-    this.#history.revisions.set(path, [...revisions, { ...next, validatorOf, isRemoved: how === 'remove' }]);
+    const revision = {
+      ...next,
+      validatorOf,
+      isRemoved: how === 'remove',
+      ...(how === 'move' && { isMoved: true as const }),
+    };
+    this.#history.revisions.set(path, [...revisions, revision]);
   }
 
   arm(fault: Event): void {
     this.#armed.add(fault as Breaking);
   }
 
-  #has(how: 'down' | 'silent' | 'failing'): boolean {
+  #has(server: ServerName, how: 'down' | 'silent' | 'failing'): boolean {
+    if (server === 'second' || server === 'main') return false;
     return this.#history.events.some(
       ({ action, end }) => action.type === 'outage' && action.how === how && this.now < end,
     );
@@ -63,7 +75,8 @@ export class Origins {
   async #handle(server: ServerName, request: ServerRequest): Promise<Reply> {
     const { plot, fetches } = this.#history;
     const { pop, method, headers } = request;
-    const [, index, copy] = /(\d+)\/(\d+)\.\w+$/.exec(request.target) ?? [];
+    const [, index, copy = 0] =
+      /(\d+)\/(?:(\d+)\.\w+(?:\/blobs\/.*)?)?$/.exec(headers.destination ?? request.target) ?? [];
     const file = plot.files[Number(index)];
     if (!file) return { status: 404 };
     const fetch: Fetch = {
@@ -85,7 +98,7 @@ export class Origins {
     };
     fetches.push(fetch);
     await pause(this.#clock, plot.setup.thinkMs);
-    while (server === 'own' && this.#has('silent')) {
+    while (this.#has(server, 'silent')) {
       fetch.fault = 'outage';
       await pause(this.#clock, 500);
     }
@@ -133,16 +146,20 @@ export class Origins {
     const { server, method, path, file, person } = fetch;
     const address = fetch.headers['x-forwarded-for'];
     const others = [...this.#open].filter(({ headers }) => headers['x-forwarded-for'] === address);
-    if (server === 'own' && this.#has('failing')) fetch.fault = 'outage';
+    if (this.#has(server, 'failing')) fetch.fault = 'outage';
     else if (address && others.length >= (setup.responsesPerClient ?? Number.NaN)) fetch.fault = 'crowded';
-    if (fetch.fault === 'crowded' || (server === 'own' && this.#has('failing'))) return { status: 503 };
-    if (method === 'PUT') {
+    if (fetch.fault === 'crowded' || this.#has(server, 'failing')) return { status: 503 };
+    if (method === 'PUT' || method === 'MOVE') {
       this.change(path, 'replace', file.validator === 'kept');
       return { status: 204 };
     }
     if (server === 'own' && setup.second === 'redirect' && file.place === 'second')
       return { status: 302, headers: { location: SERVERS.second + target } };
-    const edition = editionAt(server, setup, fetch, revisionsOf(this.#history, path).at(-1)!, person);
+    if (file.audience === 'office' && !isInOffice(address)) return { status: 403 };
+    const revision = revisionsOf(this.#history, path).findLast(
+      ({ isMoved }) => !isMoved || server === 'moved',
+    );
+    const edition = editionAt(server, setup, fetch, revision!, person);
     return edition ? this.#serve(fetch, edition) : { status: 404 };
   }
 

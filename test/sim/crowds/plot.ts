@@ -1,4 +1,4 @@
-// The world `crowds`: clients of several networks overlap on small and large files at one to three PoPs, while files
+// The world `crowds`: clients of several networks overlap on small and large files at up to 30 PoPs, while files
 // change, origins break, and memory, files and processor time run short. A seed draws a *plot* (`draw/`), which is plain
 // data. `simulation.ts` plays it, and `oracles/` judges the history of what clients and origins have seen.
 
@@ -6,8 +6,15 @@ export const KIB = 1024;
 export const MIB = 1024 * KIB;
 
 export const HOST = 'crowds.example';
-/** The operator's own server, and another one, whose part `Setup.second` names. */
-export const SERVERS = { own: 'http://own.example', second: 'http://second.example' } as const;
+export const SERVERS = {
+  own: 'http://own.example',
+  /** `Setup.second` names its part. */
+  second: 'http://second.example',
+  /** It takes the place of `own` after a move. */
+  moved: 'http://moved.example',
+  /** It has the pages if the files are in a folder, and never fails. */
+  main: 'http://main.example',
+} as const;
 export type ServerName = keyof typeof SERVERS;
 
 export type Member = 'ann' | 'bob';
@@ -31,10 +38,13 @@ export interface File {
    * - `keyed`: their own bytes, with the headers that guests get. `private` and `varied` say so in a header.
    * - `preview`: the same bytes, of which guests get only the start, and then 403.
    * - `hidden`: the file, while guests get 404.
+   * - `office`: the same as guests, which is 403 outside the networks of the office.
    */
-  readonly audience: 'public' | 'keyed' | 'private' | 'varied' | 'preview' | 'hidden';
+  readonly audience: 'public' | 'keyed' | 'private' | 'varied' | 'preview' | 'hidden' | 'office';
   /** The servers that have it. A mirror has other bytes under the same name, with the same length and date. */
-  readonly place: ServerName | 'both';
+  readonly place: 'own' | 'second' | 'both';
+  /** The SHA-256 by which the URLs of a layer name it. All its copies have the same bytes, which never change. */
+  readonly digest?: string;
 }
 
 export interface Limits {
@@ -55,6 +65,8 @@ export interface Setup {
   readonly chunkMs: number;
   /** A PoP that never reaches the origins. */
   readonly cutOff?: number;
+  /** A PoP that relays wrong bytes, or only heartbeats. */
+  readonly badRelay?: { readonly pop: number; readonly how: 'lies' | 'crawls' };
   readonly originBytesPerMs: number;
   readonly thinkMs: number;
   readonly keepsAlive: boolean;
@@ -62,6 +74,8 @@ export interface Setup {
   readonly responsesPerClient?: number;
   /** A spare for failover, a mirror after a 404, the target of redirects, or a file host. */
   readonly second?: 'spare' | 'mirror' | 'redirect' | 'file host';
+  /** Whether the files are in a folder, whose origin is the own server. */
+  readonly hasFolder?: true;
   /** The header in which members identify themselves. */
   readonly credential: 'x-api-key' | 'authorization' | 'cookie';
   /** The limits of the rule for all files but the pages. They count for each client. */
@@ -70,6 +84,8 @@ export interface Setup {
   readonly site: {
     readonly shield?: 'home' | 'off';
     readonly lifetime?: '1h';
+    readonly preset?: 'static' | 'wordpress';
+    readonly staleIfError?: '1h';
     readonly originTimeout?: '10s';
     readonly harmlessHeaders?: readonly ['x-device'];
   };
@@ -118,9 +134,11 @@ export type Change = 'replace' | 'remove';
 
 export type Action =
   | Visit
-  /** A PUT through a PoP. */
-  | { readonly type: 'write'; readonly pop: number; readonly file: number }
-  | { readonly type: 'change'; readonly file: number; readonly how: Change }
+  /** A PUT through a PoP, or a MOVE onto the directory of the file. */
+  | { readonly type: 'write'; readonly pop: number; readonly file: number; readonly isOfDirectory?: true }
+  | { readonly type: 'change'; readonly file: number; readonly how: Change; readonly keepsValidator?: true }
+  /** A PoP gets a charter in which the files have the origin `moved`. That has other bytes with the same validators. */
+  | { readonly type: 'move'; readonly pop: number }
   | { readonly type: 'purge'; readonly pop: number; readonly file: number; readonly isSoft: boolean }
   /** The next response that gets to this share of the file breaks off or falls silent. A deploy may be the `cause`. */
   | {
@@ -132,8 +150,8 @@ export type Action =
   /** The own server closes all connections, sends no head, or responds with 503. */
   | { readonly type: 'outage'; readonly how: 'down' | 'silent' | 'failing'; readonly ms: number }
   | { readonly type: 'shortage'; readonly pop: number; readonly of: Shortage; readonly ms: number }
-  /** A PoP loses its power, and starts again. */
-  | { readonly type: 'crash'; readonly pop: number; readonly ms: number };
+  /** A PoP loses its power, and starts again. Or it loses its peers, and still reaches the origin. */
+  | { readonly type: 'crash' | 'partition'; readonly pop: number; readonly ms: number };
 
 export type Shortage = 'spare memory' | 'memory' | 'files' | 'processor';
 
@@ -149,16 +167,31 @@ export interface Plot {
 
 export const PAGES = 0;
 
-/** Returns the target of a copy of a file. Each file has its own folder. */
+/** Returns the target of a copy of a file. Each file has its own directory. */
 export function pathOf({ setup, files }: Plot, file: number, copy: number): string {
-  const { extension, place } = files[file]!;
+  const { extension, place, digest } = files[file]!;
   const isHosted = setup.second === 'file host' && place === 'second';
   const folder = file === PAGES ? '/pages' : `${isHosted ? '/_files/second.example' : ''}/files`;
-  return `${folder}/${file}/${copy}.${extension}`;
+  return `${folder}/${file}/${copy}.${extension}${digest ? `/blobs/sha256:${digest}` : ''}`;
 }
 
 /** Returns the site as its operator writes it in TOML. */
-export function siteTableOf({ second, site, limits }: Setup): Record<string, unknown> {
+export function siteTableOf(
+  { second, site, limits, hasFolder }: Setup,
+  hasMoved = false,
+): Record<string, unknown> {
+  const own = hasMoved ? SERVERS.moved : SERVERS.own;
+  const { preset, ...keys } = site;
+  const ofFiles = {
+    origin: second === 'spare' || second === 'mirror' ? [own, SERVERS.second] : own,
+    ...(preset && { preset }),
+  };
+  const folder = {
+    ...ofFiles,
+    path: '/files/',
+    origin: `${own}/files/`,
+    ...(site.lifetime && { lifetime: site.lifetime }),
+  };
   const { bytesPerSecond, concurrency, requestsPerMinute, bytesPerHour } = limits;
   const rule = {
     ...(bytesPerSecond && { speed: `${bytesPerSecond / KIB}KiB/s` }),
@@ -169,11 +202,11 @@ export function siteTableOf({ second, site, limits }: Setup): Record<string, unk
   return {
     id: 'crowds',
     hosts: [HOST],
-    origin: second === 'spare' || second === 'mirror' ? [SERVERS.own, SERVERS.second] : SERVERS.own,
+    ...(hasFolder ? { origin: SERVERS.main, folders: [folder] } : ofFiles),
     ...(second === 'mirror' && { nextAfter404: true }),
     ...(second === 'redirect' && { follow: ['second.example'] }),
     ...(second === 'file host' && { fileHosts: [SERVERS.second] }),
-    ...site,
+    ...keys,
     rules: Object.keys(rule).length > 0 ? [{ name: 'limits', path: ['*/files/*'], ...rule }] : [],
   };
 }

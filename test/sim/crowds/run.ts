@@ -1,4 +1,5 @@
-import { drawPlot } from './draw/draw.ts';
+import { Verdicts } from '../verdicts.ts';
+import { drawBasicPlot, drawPlot } from './draw/draw.ts';
 import type { History } from './history.ts';
 import { MARKS, marksOf } from './marks.ts';
 import type { Violation } from './oracles/evidence.ts';
@@ -16,6 +17,8 @@ export interface CrowdsRun {
   readonly seeds: number;
   readonly from: number;
   readonly pops: number | undefined;
+  /** Whether the plots have no twists. */
+  readonly basic: boolean;
   /** Only violations whose text matches count. */
   readonly only: RegExp;
   /** Number of kinds of violations whose history is printed. */
@@ -23,34 +26,27 @@ export interface CrowdsRun {
 }
 
 /** Plays one plot per seed. Prints the violations and what the seeds have reached, and returns how many have failed. */
-export async function runCrowds({ seeds, from, pops, only, stories }: CrowdsRun): Promise<number> {
+export async function runCrowds({ seeds, from, pops, basic, only, stories }: CrowdsRun): Promise<number> {
   const print = (line: string) => process.stdout.write(`${line}\n`);
-  const seedsByKind = new Map<string, number[]>();
   const reached = new Map(Object.keys(MARKS).map((mark) => [mark, 0]));
-  let [failed, requests] = [0, 0];
+  const verdicts = new Verdicts('crowds');
+  let requests = 0;
   for (let seed = from; seed < from + seeds; seed += 1) {
-    const history = await simulate(drawPlot(seed, pops));
-    const violations = judge(history).filter(({ what }) => only.test(what));
+    const history = await simulate((basic ? drawBasicPlot : drawPlot)(seed, pops));
+    const violations = judge(history, verdicts.exceptions).filter(({ what }) => only.test(what));
     requests += history.exchanges.length;
     for (const mark of marksOf(history)) reached.set(mark, (reached.get(mark) ?? 0) + 1);
-    if (violations.length > 0) failed += 1;
-    for (const violation of violations) {
-      const kind = `${violation.oracle}: ${violation.what}`;
-      const known = seedsByKind.get(kind);
-      seedsByKind.set(kind, [...(known ?? []), seed]);
-      if (known || seedsByKind.size > stories) continue;
-      const again = `npm run sim -- --world crowds --seeds 1 --from ${seed}${pops ? ` --pops ${pops}` : ''}`;
+    for (const violation of verdicts.add(seed, violations, stories)) {
+      const again = `npm run sim -- --world crowds --seeds 1 --from ${seed}${pops ? ` --pops ${pops}` : ''}${basic ? ' --basic' : ''}`;
       print(`${await shortStoryOf(history, violation)}  again: ${again}\n`);
     }
     const done = seed - from + 1;
     if (done % PROGRESS_SEEDS === 0 && done < seeds)
-      process.stderr.write(`${done} of ${seeds}, ${failed} failed\n`);
+      process.stderr.write(`${done} of ${seeds}, ${verdicts.failed} failed\n`);
   }
   print(`seeds that have reached: ${[...reached].map(([mark, count]) => `${mark} ${count}`).join(', ')}`);
-  for (const [kind, found] of [...seedsByKind].sort())
-    print(`${found.length}× ${kind}; first ${found.slice(0, 8).join(', ')}`);
-  print(`${requests} requests, ${process.uptime().toFixed(0)} s\n${seeds - failed} passed, ${failed} failed`);
-  return failed;
+  print(`${requests} requests, ${process.uptime().toFixed(0)} s\n${verdicts}`);
+  return verdicts.failed;
 }
 
 /** Leaves out ever smaller groups of steps, as long as the violation remains. */

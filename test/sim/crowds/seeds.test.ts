@@ -1,7 +1,8 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { drawPlot } from './draw/draw.ts';
+import { isListed } from '../red-seeds.ts';
+import { drawBasicPlot, drawPlot } from './draw/draw.ts';
 import { MARKS, marksOf } from './marks.ts';
 import { judge } from './oracles/judge.ts';
 import { simulate } from './simulation.ts';
@@ -10,19 +11,23 @@ import { simulate } from './simulation.ts';
 const FAULT_SEEDS = [
   8, 10, 43, 51, 82, 83, 95, 115, 136, 152, 302, 480, 529, 646, 10_056, 11_326, 40_403, 50_443, 70_348,
   100_333, 101_210, 101_773, 130_452, 131_469, 140_579, 151_318, 180_438, 180_515, 190_557, 196_164, 197_948,
-  199_522, 203_312, 213_590, 215_543, 216_536,
+  199_522, 203_312, 205_898, 213_590, 215_543, 216_536,
 ];
-/** An oracle has objected to each, although the manual allows what happened. */
+/** An oracle has objected to each, although what happened is right. */
 const ALLOWED_SEEDS = [220_460, 221_142, 222_162, 222_929];
 /** They reach the other marks. After a change of `draw/`, choose them again by what `npm run sim` reports. */
 const MARK_SEEDS = [342, 371, 372, 379, 385, 388, 390, 398, 408, 962, 1_172];
+/** These have twists, unlike the seeds above. */
+const TWISTED_SEEDS = [1_000_096, 1_000_243, 1_000_244, 1_000_250];
 
 it('no oracle objects to the pinned seeds, which reach every way of a body and every wait', async () => {
   const missed = new Set(Object.keys(MARKS));
-  for (const seed of [...FAULT_SEEDS, ...ALLOWED_SEEDS, ...MARK_SEEDS]) {
-    const history = await simulate(drawPlot(seed));
-    const violations = judge(history).map(({ what }) => what);
-    expect(violations, `npm run sim -- --world crowds --seeds 1 --from ${seed}`).toEqual([]);
+  for (const seed of [...FAULT_SEEDS, ...ALLOWED_SEEDS, ...MARK_SEEDS, ...TWISTED_SEEDS]) {
+    const isBasic = !TWISTED_SEEDS.includes(seed);
+    const history = await simulate(isBasic ? drawBasicPlot(seed) : drawPlot(seed));
+    const violations = judge(history).flatMap(({ what }) => (isListed('crowds', what) ? [] : [what]));
+    const again = `npm run sim -- --world crowds --seeds 1 --from ${seed}${isBasic ? ' --basic' : ''}`;
+    expect.soft(violations, again).toEqual([]);
     for (const mark of marksOf(history)) missed.delete(mark);
   }
   expect([...missed]).toEqual([]);
@@ -35,8 +40,10 @@ it.each([1, 3])('a seed gives the same history twice, with %i PoPs', async (pops
 });
 
 it('the oracles share no code with the product', () => {
-  const own = ['editions.ts', 'history.ts', 'plot.ts'];
-  const oracles = readdirSync(join(import.meta.dirname, 'oracles')).map((name) => join('oracles', name));
+  const own = ['editions.ts', 'history.ts', 'plot.ts', '../exceptions.ts'];
+  const oracles = ['oracles', 'budgets'].flatMap((folder) =>
+    readdirSync(join(import.meta.dirname, folder)).map((name) => join(folder, name)),
+  );
   for (const file of [...own, ...oracles]) {
     const imported = readFileSync(join(import.meta.dirname, file), 'utf8').matchAll(/ from '(\.[^']+)'/g);
     for (const [, path = ''] of imported) expect([...own, ...oracles]).toContain(join(file, '..', path));

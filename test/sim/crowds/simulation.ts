@@ -1,19 +1,31 @@
 import { hash } from 'node:crypto';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { loadConfig } from '../../../node/config/config.ts';
-import { charterOf, credentialsOf, readRevocations } from '../cluster/operator.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import { charterOf, credentialsOf, readRevocations, signedCharter } from '../cluster/operator.ts';
 import { purgeAt, startAll, wiretap } from '../rules/cluster.ts';
 import { CoalescingClock, VirtualClock } from '../world/clock.ts';
 import { VirtualNetwork } from '../world/links.ts';
-import { ClusterNetwork } from '../world/network.ts';
+import { ClusterNetwork, type Tampering } from '../world/network.ts';
 import { SharedWork } from '../world/planner.ts';
 import { SimulatedPop } from '../world/pop.ts';
 import { SeededDraws } from '../world/random.ts';
+import { misrelayed } from '../world/relays.ts';
 import { pause, serversByUrl } from '../world/server.ts';
 import { type Event, type History, newHistory } from './history.ts';
 import { leftoversOf, watchFills } from './leftovers.ts';
 import { Origins } from './origins.ts';
-import { HOST, PAGES, type Plot, pathOf, SERVERS, type Step, siteTableOf } from './plot.ts';
+import {
+  HOST,
+  PAGES,
+  type Plot,
+  pathOf,
+  SERVERS,
+  type ServerName,
+  type Setup,
+  type Step,
+  siteTableOf,
+} from './plot.ts';
 import { playVisit, type Stage } from './visitor.ts';
 
 const EPOCH_MS = 30_000;
@@ -27,17 +39,34 @@ const OF_BODIES = ['replica', 'chunk', 'shield'];
 /** Plays a plot on simulated PoPs. The same plot always gives the same history. */
 export const simulate = (plot: Plot): Promise<History> => new Simulation(plot).run();
 
+function charterFor(setup: Setup, hasMoved: boolean): Charter {
+  const { accessKeys, ...written } = readSite(siteTableOf(setup, hasMoved));
+  const site = { ...written, secret: Uint8Array.from(hash('sha256', HOST, 'buffer')) };
+  return { ...charterOf(EPOCH_MS, 1), version: hasMoved ? 2 : 1, sites: [site] };
+}
+
 class Simulation implements Stage {
   readonly history: History;
   readonly clock = new VirtualClock();
   readonly pops: readonly SimulatedPop[];
   readonly #origins: Origins;
+  readonly #network: ClusterNetwork;
   readonly #crashes: PromiseWithResolvers<undefined>[];
 
   constructor(plot: Plot) {
     this.history = newHistory(plot);
     this.#origins = new Origins(this.history, this.clock);
-    this.pops = this.#buildPops();
+    const draws = new SeededDraws(plot.seed);
+    const { popMs } = plot.setup;
+    const conditions = { loss: 0, duplicates: 0, stragglers: 0, minMs: popMs, maxMs: 1.2 * popMs };
+    const links = new VirtualNetwork(new CoalescingClock(this.clock), draws.apart().random, conditions);
+    const revocations = { read: readRevocations };
+    this.#network = new ClusterNetwork(links, {
+      clock: this.clock,
+      random: draws.apart().random,
+      revocations,
+    });
+    this.pops = this.#buildPops(draws);
     this.#crashes = this.pops.map(() => Promise.withResolvers());
   }
 
@@ -89,10 +118,13 @@ class Simulation implements Stage {
     for (const round of [1, 2, 3]) {
       // A request with a cookie goes directly, so a PoP learns from it whether it is cut off.
       const headers = round <= 2 ? ['cookie', 'a=1'] : [];
-      const pathAt = (pop: number) => pathOf(this.history.plot, PAGES, 1_000_000 * round + pop);
+      const pathsAt = (pop: number) => {
+        const path = pathOf(this.history.plot, PAGES, 1_000_000 * round + pop);
+        return this.history.plot.setup.hasFolder ? [path, path.replace('pages', 'files')] : [path];
+      };
       await Promise.all(
-        this.pops.map((pop) =>
-          pop.request({ host: HOST, path: pathAt(pop.index), address: '10.9.9.9', headers }),
+        this.pops.flatMap((pop) =>
+          pathsAt(pop.index).map((path) => pop.request({ host: HOST, path, address: '10.9.9.9', headers })),
         ),
       );
       await pause(this.clock, 1_000);
@@ -114,28 +146,49 @@ class Simulation implements Stage {
 
   async #act(event: Event, path: string): Promise<void> {
     const { action } = event;
-    if (action.type === 'change') return this.#origins.change(path, action.how);
+    if (action.type === 'change') return this.#origins.change(path, action.how, action.keepsValidator);
     if (action.type === 'outage') return pause(this.clock, action.ms);
     if (!('pop' in action)) return this.#origins.arm(event);
     const pop = this.pops[action.pop]!;
     if (action.type === 'shortage') return this.#lack(pop, action.ms);
+    if (action.type === 'partition') return this.#isolate(pop, action.ms);
     if (!pop.running) return;
+    if (action.type === 'move') return this.#move(pop);
     if (action.type === 'crash') return this.#crash(pop, action.ms);
     if (action.type === 'purge') {
       await purgeAt(pop, HOST, { path }, action.isSoft);
       event.isConfirmed = true;
       return;
     }
-    const headers = ['content-length', '3'];
-    const response = await pop.request({
-      host: HOST,
-      path,
-      method: 'PUT',
-      headers,
-      body: 'new',
-      address: '10.9.9.9',
-    });
+    const destination = `http://${HOST}${path.replace(/[^/]+$/, '')}`;
+    const write =
+      action.type === 'write' && action.isOfDirectory
+        ? {
+            method: 'MOVE',
+            path: path.replace(/\d+\/[^/]+$/, 'staging/'),
+            headers: ['destination', destination],
+          }
+        : { method: 'PUT', path, headers: ['content-length', '3'], body: 'new' };
+    const response = await pop.request({ host: HOST, address: '10.9.9.9', ...write });
     event.isConfirmed = response?.status === 204;
+  }
+
+  #move(pop: SimulatedPop): void {
+    const { plot } = this.history;
+    for (const file of plot.files.keys())
+      if (file !== PAGES) this.#origins.change(pathOf(plot, file, 0), 'move', true);
+    const { charters } = pop.running!.operator;
+    const charter = charterFor(plot.setup, true);
+    if (this.pops.length > 1) charters.consider(signedCharter(charter));
+    else charters.replace(charter);
+  }
+
+  async #isolate({ index }: SimulatedPop, ms: number): Promise<void> {
+    const { links } = this.#network;
+    links.partition(this.pops.map((pop) => Number(pop.index === index)));
+    this.#network.cut();
+    await pause(this.clock, ms);
+    links.mend();
   }
 
   async #crash(pop: SimulatedPop, ms: number): Promise<void> {
@@ -166,15 +219,10 @@ class Simulation implements Stage {
     apply();
   }
 
-  #buildPops(): SimulatedPop[] {
+  #buildPops(draws: SeededDraws): SimulatedPop[] {
     const { clock, history } = this;
-    const { seed, setup } = history.plot;
-    const { pops, popMs, chunkMs, budgetBytes, originConnections, audit, ownRequests } = setup;
-    const draws = new SeededDraws(seed);
-    const conditions = { loss: 0, duplicates: 0, stragglers: 0, minMs: popMs, maxMs: 1.2 * popMs };
-    const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, conditions);
-    const revocations = { read: readRevocations };
-    const network = new ClusterNetwork(links, { clock, random: draws.apart().random, revocations });
+    const { setup } = history.plot;
+    const { pops, chunkMs, budgetBytes, originConnections, audit, ownRequests, badRelay } = setup;
     const table = {
       http: { ...(originConnections && { originConnections }), ...(ownRequests && { ownRequests }) },
       storage: { ...(budgetBytes && { budget: budgetBytes, objects: 10_000 }) },
@@ -183,30 +231,35 @@ class Simulation implements Stage {
     };
     const base = loadConfig({ env: {}, cwd: '/', file: 'presage.toml', table });
     const config = { ...base, p2p: { ...base.p2p, bootstrap: pops > 1 ? ['simulated'] : [] } };
-    const { accessKeys, ...written } = readSite(siteTableOf(setup));
-    const site = { ...written, secret: Uint8Array.from(hash('sha256', HOST, 'buffer')) };
-    const { own, second } = this.#origins.servers;
+    const servers = Object.entries(this.#origins.servers).map(([name, server]) => [
+      SERVERS[name as ServerName],
+      server,
+    ]);
     const tap = wiretap(({ protocol, bytes, to, isReply }) => {
       if (isReply && OF_BODIES.includes(protocol)) history.peerBytes[to]! += bytes.length;
       if (isReply && protocol === 'chunk') history.pulledBytes[to]! += bytes.length;
     });
+    const bad = (how: 'lies' | 'crawls'): Tampering => ({
+      ...tap,
+      reply: (name, part, to, request) => tap.reply(name, misrelayed(how, name, part, request), to, request),
+    });
     const work = new SharedWork();
-    return credentialsOf(pops, pops, { ...charterOf(EPOCH_MS, 1), sites: [site] }).map(
+    return credentialsOf(pops, pops, charterFor(setup, false)).map(
       (credentials, index) =>
         new SimulatedPop({
           index,
           credentials,
           config,
           clock,
-          network: pops > 1 ? network : undefined,
-          origin: serversByUrl({ [SERVERS.own]: own, [SERVERS.second]: second }),
+          network: pops > 1 ? this.#network : undefined,
+          origin: serversByUrl(Object.fromEntries(servers)),
           work,
           random: draws.apart().random,
           disk: { minMs: 1, maxMs: 4 },
           speed: 1,
           logLines: 0,
           chunkMs,
-          lies: { network: tap },
+          lies: { network: index === badRelay?.pop ? bad(badRelay.how) : tap },
           happened: () => undefined,
         }),
     );

@@ -1,8 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import { decompress } from '../../../node/platform/compression.ts';
-import { attempt } from '../../../protocol/core/attempt.ts';
 import { SLICE_BYTES as MIB } from '../../../protocol/core/slices.ts';
-import { decodePart, encodePart, PARENT_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
+import { misrelayed } from '../world/relays.ts';
 import { DistantCluster, NEAR, type Options } from './world.ts';
 
 const SIZE = 24 * MIB + 77;
@@ -21,13 +19,6 @@ async function start(count: number, options: Options = {}): Promise<number[]> {
 }
 const sum = (name: string, pops: readonly number[], label?: string) =>
   pops.reduce((total, pop) => total + cluster.pop(pop).metrics.sum(name, label), 0);
-/** Returns the bytes of the file in a part that a relay sends. */
-function relayedIn(name: string, sent: Uint8Array, request: Uint8Array): Uint8Array | undefined {
-  if (name !== PARENT_PROTOCOL.name || !PARENT_PROTOCOL.request.decode(request).relay) return undefined;
-  const part = attempt(() => decodePart(sent));
-  const bytes = part && 'piece' in part ? decompress(part.piece, MIB) : part;
-  return bytes instanceof Uint8Array && bytes.length > 0 ? bytes : undefined;
-}
 const allWhole = (pops: readonly number[]) => pops.map(() => ({ isWhole: true }));
 
 describe('The children of a parent', () => {
@@ -47,10 +38,9 @@ describe('The children of a parent', () => {
     let lies = 0;
     const children = await start(4, {
       forges(from, name, part, request) {
-        const bytes = from === liar && relayedIn(name, part, request);
-        if (!bytes) return part;
-        lies += 1;
-        return Buffer.concat(encodePart(Buffer.alloc(bytes.length, 7)));
+        const sent = from === liar ? misrelayed('lies', name, part, request) : part;
+        lies += Number(sent !== part);
+        return sent;
       },
     });
     expect(await cluster.get(PATH, ...children)).toMatchObject(allWhole(children));
@@ -60,7 +50,7 @@ describe('The children of a parent', () => {
   it.each([1, 2, 3])('leave PoP %i, which sends only heartbeats as a relay', async (crawler) => {
     const children = await start(4, {
       forges: (from, name, part, request) =>
-        from === crawler && relayedIn(name, part, request) ? Uint8Array.of(0xc1) : part,
+        from === crawler ? misrelayed('crawls', name, part, request) : part,
     });
     const responses = await cluster.get(PATH, ...children);
     expect(responses).toMatchObject(allWhole(children));

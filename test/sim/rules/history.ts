@@ -1,3 +1,4 @@
+import type { Overruled } from '../exceptions.ts';
 import type { ClientResponse } from '../world/client.ts';
 import { FRAGILE_HOST, type Settings } from './settings.ts';
 
@@ -60,6 +61,15 @@ export interface Resource {
   readonly rateLimit?: number;
   /** Whether the server resets the connection after it has read the first request. */
   readonly resets?: boolean;
+  /** Whether the server sends a bare 304 if the file is not newer than If-Modified-Since. */
+  readonly comparesDates?: boolean;
+  /** Whether a base path or a rule keeps it from all clients, in each spelling. */
+  readonly isClosed?: boolean;
+  readonly isInFolder?: boolean;
+  /** Whether its URL is a link that expires. */
+  readonly isSigned?: boolean;
+  /** Why it differs between clients, if a preset need not heed that. */
+  readonly overruled?: Overruled;
 }
 
 /** A request of a client, and what became of it. Times are virtual ms. */
@@ -75,6 +85,8 @@ export interface Exchange {
   /** Infinite while the client waits. */
   endedAt: number;
   received?: ClientResponse | undefined;
+  /** Whether the client has closed its connection before the end. */
+  hasLeft?: boolean;
 }
 
 /** A request as the origin has received it. Times are virtual ms. */
@@ -93,6 +105,8 @@ export interface Arrival {
   readonly response: Response | undefined;
   /** When the head of the response reached the PoP. */
   readonly answeredAt: number;
+  /** Whether the connection was still open when the server had sent all of the response. */
+  isDelivered?: boolean;
 }
 
 /** A message between PoPs that contains the token of a URL. */

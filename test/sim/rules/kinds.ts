@@ -4,7 +4,9 @@ import { AUDIENCES } from './kinds/audiences.ts';
 import { MEDIA } from './kinds/media.ts';
 import { MEMBERS } from './kinds/members.ts';
 import { browse, echo, lifetime, session, times, unstorable } from './kinds/parts.ts';
+import { UNDER_PRESETS } from './kinds/presets.ts';
 import { PUBLISHING } from './kinds/publishing.ts';
+import { SERVERS } from './kinds/servers.ts';
 import { VALIDATORS } from './kinds/validators.ts';
 import { WRITES } from './kinds/writes.ts';
 import { edition, file, LONG_AGO, MIB, ok, once, page, playlist, status, withHeaders } from './responses.ts';
@@ -12,8 +14,7 @@ import { RULED_SITE } from './ruled-site.ts';
 import { NORMALIZED_HOST } from './settings.ts';
 import type { Kind, RequestOptions } from './traffic.ts';
 
-/** The kinds of resources that the sites consist of. */
-export const KINDS: Readonly<Record<string, Kind>> = {
+const BASIC_KINDS: Readonly<Record<string, Kind>> = {
   /** Public files that change. They cause copies, refreshes and audits. */
   public: {
     visits: 24,
@@ -551,3 +552,9 @@ export const KINDS: Readonly<Record<string, Kind>> = {
   ...AUDIENCES,
   ...VALIDATORS,
 };
+
+/** The kinds that a basic run lacks. */
+export const TWISTS: typeof BASIC_KINDS = { ...UNDER_PRESETS, ...SERVERS };
+
+/** The kinds of resources that the sites consist of. */
+export const KINDS: typeof BASIC_KINDS = { ...BASIC_KINDS, ...TWISTS };

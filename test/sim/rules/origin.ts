@@ -1,3 +1,4 @@
+import { posix } from 'node:path';
 import { httpDate, type VirtualClock } from '../world/clock.ts';
 import type { SeededDraws } from '../world/random.ts';
 import { pause, type Reply, type ServerRequest, VirtualServer } from '../world/server.ts';
@@ -18,7 +19,16 @@ import {
   versionOf,
 } from './history.ts';
 import { isSafe, narrowed } from './oracle/http.ts';
-import { BASE_PATH, NORMALIZED_HOST, OCEAN_MS } from './settings.ts';
+import {
+  BASE_PATH,
+  FOLDER,
+  FOLDER_HOST,
+  NORMALIZED_HOST,
+  OCEAN_MS,
+  SERVLET_BASE,
+  SERVLET_HOST,
+  WORDPRESS_HOST,
+} from './settings.ts';
 
 /** A body arrives in pieces of this size, one every `PIECE_MS`. */
 const PIECE_BYTES = 256 * 1024;
@@ -59,11 +69,12 @@ export class RecordingOrigin {
 
   async #reply(sent: ServerRequest): Promise<Reply | 'reset'> {
     const { pop: sender, method, connection } = sent;
-    const { host = '' } = sent.headers;
+    const isInFolder = sent.headers.host === FOLDER_HOST;
+    const host = isInFolder ? WORDPRESS_HOST : (sent.headers.host ?? '');
     const clock = this.#clock;
     // The history has the URLs of the application, which does not know where its server has mounted it.
-    const base = host === NORMALIZED_HOST ? BASE_PATH : '';
-    const target = sent.target.slice(base.length);
+    const base = { [NORMALIZED_HOST]: BASE_PATH, [SERVLET_HOST]: SERVLET_BASE }[host] ?? '';
+    const target = isInFolder ? FOLDER + sent.target.slice(1) : sent.target.slice(base.length);
     const sentAt = clock.now;
     const { originMs, hasOcean } = this.#history.settings;
     const oceanMs = hasOcean && sender > 0 ? OCEAN_MS.origin : 0;
@@ -87,7 +98,11 @@ export class RecordingOrigin {
     this.#history.arrivals.push(arrival);
     await pause(clock, answeredAt - at);
     if (!response) return 'reset';
-    const { status, headers: fields, body } = narrowed(response, request);
+    const {
+      status,
+      headers: fields,
+      body,
+    } = (resource?.comparesDates && notNewer(response, request)) || narrowed(response, request);
     return {
       status,
       headers: {
@@ -98,10 +113,14 @@ export class RecordingOrigin {
         [ARRIVAL_ID]: id,
       },
       body: resource?.isEndless ? repeated(body, clock) : piecesOf(body, 2 * oceanMs, clock),
+      ended: (outcome) => {
+        arrival.isDelivered = outcome === 'complete';
+      },
     };
   }
 
   #find(host: string, target: string): Resource | undefined {
+    if (host === SERVLET_HOST) return this.#resources.get(host + servletPathOf(target));
     const path = pathOf(target).replace(`${REWRITTEN_PREFIX}/`, '/');
     return [target, path, decodeURIComponent(path)]
       .map((one) => this.#resources.get(host + one))
@@ -133,6 +152,18 @@ export class RecordingOrigin {
       version: versionOf(this.#history, resource, now),
     });
   }
+}
+
+/** Reads a path below `SERVLET_BASE` as Tomcat does. One that leaves the base begins with `/..`. */
+function servletPathOf(target: string): string {
+  const path = decodeURIComponent(pathOf(target).replaceAll(/;[^/]*/g, ''));
+  return `/${posix.relative(SERVLET_BASE, SERVLET_BASE + path)}`;
+}
+
+function notNewer({ headers }: Response, request: Request): Response | undefined {
+  const isNotNewer =
+    Date.parse(headers['last-modified'] ?? '') <= Date.parse(request.headers['if-modified-since'] ?? '');
+  return isNotNewer ? { status: 304, headers: {}, body: Buffer.alloc(0) } : undefined;
 }
 
 /** Returns the headers of a request without those that each connection adds. */

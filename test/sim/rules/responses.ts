@@ -1,9 +1,13 @@
 import { hash } from 'node:crypto';
+import { EPOCH_MS } from '../world/clock.ts';
 import type { Headers, Moment, Resource, Response } from './history.ts';
 
 export const MIB = 1 << 20;
 /** Gives a response the longest heuristic lifetime. */
 export const LONG_AGO: Headers = { 'last-modified': 'Sun, 01 Jan 2023 00:00:00 GMT' };
+
+/** Returns the date of a file that has changed at a virtual time. */
+export const dated = (at: number): Headers => ({ 'last-modified': new Date(EPOCH_MS + at).toUTCString() });
 
 /** Returns a response with a strong ETag. An empty `control` omits Cache-Control. */
 export function ok(control: string, content: string | Buffer, headers: Headers = {}): Response {

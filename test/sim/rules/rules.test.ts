@@ -44,9 +44,9 @@ describe('The five rules', () => {
   const ofSeeds: Outcome[] = [];
 
   it.each(SEEDS)('hold for seed %i', async (seed) => {
-    const outcome = await runScenario({ seed });
+    const outcome = await runScenario({ seed, basic: true });
     ofSeeds.push(outcome);
-    expect(reportOf({ seed }, outcome)).toBe('');
+    expect(reportOf({ seed, basic: true }, outcome)).toBe('');
   });
 
   // A cluster that never used these features would keep the rules, too.
@@ -58,6 +58,7 @@ describe('The five rules', () => {
     const options = Array.from({ length: 6 }, (_, at) => ({
       seed: 101 + at,
       kinds: ['ruled'],
+      basic: true,
     }));
     const outcomes: Outcome[] = [];
     for (const one of options) outcomes.push(await runScenario(one));
@@ -67,8 +68,8 @@ describe('The five rules', () => {
   });
 
   it('are judged on the same history for the same seed', async () => {
-    expect(await runScenario({ seed: 3 })).toEqual(
-      ofSeeds[SEEDS.indexOf(3)] ?? (await runScenario({ seed: 3 })),
+    expect(await runScenario({ seed: 3, basic: true })).toEqual(
+      ofSeeds[SEEDS.indexOf(3)] ?? (await runScenario({ seed: 3, basic: true })),
     );
   });
 });

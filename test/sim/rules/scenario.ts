@@ -1,11 +1,12 @@
 import { summarize } from '../../../node/admin/monitor/checks.ts';
 import { signedCharter } from '../cluster/operator.ts';
+import { Exceptions } from '../exceptions.ts';
 import { VirtualClock } from '../world/clock.ts';
 import type { SimulatedPop } from '../world/pop.ts';
-import { SeededDraws } from '../world/random.ts';
+import { SeededDraws, twistDraws } from '../world/random.ts';
 import { buildCluster, type Message, startAll } from './cluster.ts';
 import { type History, hasOutage, TOKEN_PREFIX, tokensIn } from './history.ts';
-import { KINDS } from './kinds.ts';
+import { KINDS, TWISTS } from './kinds.ts';
 import { Evidence } from './oracle/evidence.ts';
 import { judge, type Violation } from './oracle/judge.ts';
 import { RecordingOrigin } from './origin.ts';
@@ -29,6 +30,8 @@ export interface ScenarioOptions {
   readonly pops?: number | undefined;
   /** Names in `KINDS`. Drawn from the seed if absent. */
   readonly kinds?: readonly string[] | undefined;
+  /** Whether the run has no twists. */
+  readonly basic?: boolean | undefined;
 }
 
 export interface Outcome {
@@ -39,10 +42,13 @@ export interface Outcome {
 }
 
 /** Sends the traffic of a seed through a cluster without faults, and judges what clients and the origin have seen. */
-export async function runScenario({ seed, pops: size, kinds }: ScenarioOptions): Promise<Outcome> {
+export async function runScenario(
+  { seed, pops: size, kinds, basic }: ScenarioOptions,
+  exceptions = new Exceptions(),
+): Promise<Outcome> {
   const draws = new SeededDraws(seed);
   const drawn = drawSettings(draws.apart());
-  const settings = { ...drawn, pops: size ?? drawn.pops };
+  const settings = { ...drawn, pops: size ?? drawn.pops, basic };
   const clock = new VirtualClock();
   const history: History = {
     startedAt: clock.now,
@@ -63,8 +69,10 @@ export async function runScenario({ seed, pops: size, kinds }: ScenarioOptions):
     overhear: (message) => noteTokens(history, message, clock.now),
   });
   const traffic = new Traffic({ history, clock, origin, pops });
+  const ofTwists = twistDraws(seed);
   const plays = Object.entries(KINDS).flatMap(([name, kind]) => {
-    const own = draws.apart();
+    if (basic && name in TWISTS) return [];
+    const own = (name in TWISTS ? ofTwists : draws).apart();
     const isDrawn = own.chance(KIND_CHANCE) || kind.isNeeded?.(settings);
     return (kinds?.includes(name) ?? isDrawn) ? [traffic.open(name, kind, own)] : [];
   });
@@ -82,7 +90,7 @@ export async function runScenario({ seed, pops: size, kinds }: ScenarioOptions):
   await timedOut;
   await clock.runSettled(IDLE_EPOCHS * settings.epochMs);
   history.verdicts.push(...verdictsOf(pops, clock));
-  const outcome = { settings, counts: countsOf(history, pops), violations: judge(history) };
+  const outcome = { settings, counts: countsOf(history, pops), violations: judge(history, exceptions) };
   // Stop cleanly. Node keeps the signal of an unfinished check of an index, and with it the whole run.
   for (const pop of pops) void pop.stop();
   await clock.runSettled(VISIT_MS, () => pops.every(({ running }) => !running));
@@ -119,7 +127,7 @@ function verdictsOf(pops: readonly SimulatedPop[], clock: VirtualClock): string[
 
 function countsOf(history: History, pops: readonly SimulatedPop[]): Outcome['counts'] {
   const { exchanges, arrivals, changes, activations, verdicts } = history;
-  const evidence = new Evidence(history);
+  const evidence = new Evidence(history, new Exceptions());
   const sum = (metric: string) => pops.reduce((total, { metrics }) => total + metrics.sum(metric), 0);
   const withStatus = (pattern: RegExp) =>
     exchanges.filter(({ received }) => pattern.test(received?.headers.get('cache-status') ?? '')).length;

@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto';
+import { readSite } from '../../../node/cluster/site-toml.ts';
 import type { Charter, Normalization, Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { SiteId } from '../../../protocol/core/ids.ts';
 import { charterOf } from '../cluster/operator.ts';
@@ -17,14 +18,48 @@ export const RULED_HOST = 'ruled.example';
 export const TRIED_HOST = 'tried.example';
 /** A site with an origin of its own, which has `Settings.outage`. */
 export const FRAGILE_HOST = 'fragile.example';
-/** Its paths that have a rule with a lifetime. The default of `http.staleIfError` covers only these. */
+/** Its paths that have a rule with a lifetime, which is no permission to serve them later. */
 export const COVERED_PREFIX = '/covered/';
+/** Its paths that have `staleIfError`. */
+export const SHELTERED_PREFIX = '/sheltered/';
+export const SHELTERED_MS = 60_000;
+export const STATIC_HOST = 'static.example';
+/** A site with a folder. The origin of that has the host `FOLDER_HOST`, and gets each path without the folder. */
+export const WORDPRESS_HOST = 'wordpress.example';
+export const FOLDER = '/shop/';
+export const FOLDER_HOST = 'shop.example';
+export const PRESETS: Readonly<Record<string, string>> = {
+  [STATIC_HOST]: 'static',
+  [WORDPRESS_HOST]: 'wordpress',
+};
+/** A site and a folder below `SERVLET_BASE` of a server that has more files. A rule blocks `/private/*`. */
+export const SERVLET_HOST = 'servlet.example';
+export const SERVLET_BASE = '/public';
+
+/** The sites that a basic run lacks, as their operator writes them. */
+export const TWISTED_SITES = [
+  { hosts: [STATIC_HOST], origin: 'http://files.example', preset: 'static' },
+  {
+    hosts: [WORDPRESS_HOST],
+    origin: 'http://blog.example',
+    preset: 'wordpress',
+    folders: [{ path: FOLDER, origin: `http://${FOLDER_HOST}`, originHost: FOLDER_HOST }],
+  },
+  {
+    hosts: [SERVLET_HOST],
+    origin: `http://tomcat.example${SERVLET_BASE}`,
+    folders: [{ path: '/maven/', origin: `http://tomcat.example${SERVLET_BASE}/`, originHost: SERVLET_HOST }],
+    rules: [{ path: ['/private/*'], respond: 403 }],
+  },
+] as const;
 
 /** One-way delay across the ocean, ms. The public route to the origin is slower than the one between the PoPs. */
 export const OCEAN_MS = { pops: 60, origin: 110 };
 
 /** What the operator has configured, and how far away the origin is. */
 export interface Settings {
+  /** Whether the charter lacks `TWISTED_SITES`. */
+  readonly basic?: boolean | undefined;
   readonly pops: number;
   readonly sizes: Sizes;
   readonly epochMs: number;
@@ -78,7 +113,7 @@ export function drawSettings(draws: SeededDraws): Settings {
 }
 
 export function charterFor(
-  { epochMs, shield, verify, prefetch, normalise, editions, watch }: Settings,
+  { epochMs, shield, verify, prefetch, normalise, editions, watch, basic }: Settings,
   edition = 0,
 ): Charter {
   const charter = charterOf(epochMs, 1);
@@ -104,8 +139,16 @@ export function charterFor(
     {
       ...siteOf(FRAGILE_HOST),
       origin: 'http://fragile-origin.example',
-      rules: [{ name: 'covered', path: [`${COVERED_PREFIX}*`], lifetime: '3s' }],
+      rules: [
+        { name: 'covered', path: [`${COVERED_PREFIX}*`], lifetime: '3s' },
+        { name: 'sheltered', path: [`${SHELTERED_PREFIX}*`], staleIfError: `${SHELTERED_MS / 1_000}s` },
+      ],
     },
+    ...(basic ? [] : TWISTED_SITES).map((table) => {
+      const { id, secret } = siteOf(table.hosts[0]);
+      const { accessKeys, ...written } = readSite({ id, ...table });
+      return { ...written, secret };
+    }),
   ];
   return {
     ...charter,

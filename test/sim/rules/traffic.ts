@@ -59,6 +59,8 @@ export interface RequestOptions {
   readonly body?: string;
   /** Time for which the client stops reading after the first MiB, ms. */
   readonly pauseMs?: number;
+  /** Time after which the client closes its connection, ms. */
+  readonly leavesMs?: number;
 }
 
 /** Time after which a client leaves an endless stream, virtual ms. */
@@ -153,6 +155,7 @@ export class Traffic {
     const { name, pop, address } = connection;
     const { host } = resource;
     const { method = 'GET', target = resource.target, forged = {}, body, pauseMs } = options;
+    const leavesMs = resource.isEndless ? LISTEN_MS : options.leavesMs;
     const id = `e${history.exchanges.length}`;
     const headers = {
       ...options.headers,
@@ -179,10 +182,12 @@ export class Traffic {
       connection: name,
       headers: Object.entries({ ...headers, ...forged }).flat(),
       body,
-      leaves: resource.isEndless ? this.#wait(LISTEN_MS) : undefined,
+      leaves: leavesMs ? this.#wait(leavesMs) : undefined,
       pause: pauseMs ? { afterBytes: 1 << 20, wait: () => this.#wait(pauseMs) } : undefined,
     });
     exchange.endedAt = clock.now;
+    // Times are fractions, so their difference may be rounded down.
+    exchange.hasLeft = leavesMs !== undefined && clock.now - exchange.startedAt > leavesMs - 1;
     return exchange;
   }
 

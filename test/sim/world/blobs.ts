@@ -212,8 +212,12 @@ export class OpenBlobs implements Blobs {
     return (await this.#store(own)).hash;
   }
 
-  create({ size, encrypted }: StoreOptions = { encrypted: false }, follower?: Follower): BlobWriter {
+  create(options: StoreOptions = { encrypted: false }, follower?: Follower): BlobWriter {
+    const { size, encrypted } = options;
+    const { space } = this.#world;
     const disk = {
+      space,
+      arriving: space.begin(options),
       maxObjectBytes: this.#world.maxObjectBytes,
       opened: (change: number) => {
         this.openFiles += change;

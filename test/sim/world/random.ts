@@ -33,3 +33,9 @@ export class SeededDraws {
     return new SeededDraws(this.random.uint32());
   }
 }
+
+/**
+ * Returns the generator for the *twists* of a seed: presets, folders and rare incidents. It is apart from all others, so that
+ * a *basic* run, which has no twists, stays what it was when its seed was pinned.
+ */
+export const twistDraws = (seed: number): SeededDraws => new SeededDraws(seed ^ 0x7715_7000);

@@ -1,3 +1,4 @@
+import type { ArrivingBody, DiskSpace } from '../../../node/storage/disks/space.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import {
   type BlobWriter,
@@ -10,6 +11,8 @@ import { Extent, type ExtentFile } from '../../../protocol/core/ports/extents.ts
 
 export interface SpoolDisk {
   readonly maxObjectBytes: number;
+  readonly space: DiskSpace;
+  readonly arriving: ArrivingBody | undefined;
   /** Counts a file that is opened or closed. */
   opened(change: 1 | -1): void;
   /** Resolves after the duration of a write. */
@@ -19,7 +22,7 @@ export interface SpoolDisk {
 
 const unfilled = (length: number): Uint8Array => new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
 
-/** A blob that is being written. As on a real disk, it takes a piece only after a while, and readers may follow it. */
+/** A blob that is being written. As on a real disk, it takes a piece only after a while and if there is room, and readers may follow it. */
 export class VirtualSpool implements BlobWriter, ExtentFile {
   readonly #disk: SpoolDisk;
   readonly #follower: Follower | undefined;
@@ -27,9 +30,11 @@ export class VirtualSpool implements BlobWriter, ExtentFile {
   #bytes: Uint8Array;
   #taken = 0;
   #written = 0;
+  #reserved = 0;
   #writing: Promise<void> | undefined;
   #holders = 1;
   #isClosed = false;
+  #hasFailed = false;
 
   constructor(disk: SpoolDisk, size: number | undefined, follower: Follower | undefined) {
     this.#disk = disk;
@@ -47,13 +52,24 @@ export class VirtualSpool implements BlobWriter, ExtentFile {
     if (this.#taken > this.#disk.maxObjectBytes) return Promise.reject(new PresageError('CONTENT_TOO_LARGE'));
     this.#waiting.push(bytes);
     this.#writing ??= this.#writeWaiting();
-    return this.#taken - this.#written > CHUNK_BYTES ? this.#writing : undefined;
+    // A failure stays, for the next write or the end.
+    this.#writing.catch(() => {
+      this.#hasFailed = true;
+    });
+    return this.#hasFailed || this.#taken - this.#written > CHUNK_BYTES ? this.#writing : undefined;
   }
 
   async #writeWaiting(): Promise<void> {
+    const { space, arriving } = this.#disk;
     await this.#disk.write();
+    while (!this.#isClosed && this.#reserved < this.#taken) {
+      const bytes = this.#taken - this.#reserved;
+      arriving?.add(bytes);
+      await space.reserve(bytes);
+      this.#reserved += bytes;
+    }
     this.#writing = undefined;
-    if (this.#isClosed) return;
+    if (this.#isClosed) return this.#giveBack(false);
     for (const piece of this.#waiting.splice(0)) {
       const end = this.#written + piece.length;
       if (end > this.#bytes.length) {
@@ -70,6 +86,7 @@ export class VirtualSpool implements BlobWriter, ExtentFile {
   async finish(): Promise<Manifest> {
     try {
       await this.#writing;
+      this.#giveBack(true);
       return await this.#disk.store(this.#bytes.subarray(0, this.#written));
     } finally {
       await this.abort();
@@ -79,6 +96,13 @@ export class VirtualSpool implements BlobWriter, ExtentFile {
   async abort(): Promise<void> {
     if (!this.#isClosed) this.release();
     this.#isClosed = true;
+    this.#giveBack(false);
+  }
+
+  #giveBack(isKept: boolean): void {
+    this.#disk.arriving?.end(isKept);
+    this.#disk.space.release(this.#reserved);
+    this.#reserved = 0;
   }
 
   hold(): void {

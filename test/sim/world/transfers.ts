@@ -40,12 +40,13 @@ export function virtualTransfers(
 ): Transfers {
   const permits = new Map<string, Permit>();
   let busyUntil = 0;
-  streams.handle(CHUNK, async (from, request) => {
+  streams.handle(CHUNK, async (from, request, signal) => {
     const [token = '', index] = Buffer.from(request).toString().split(' ');
     const permit = permits.get(token);
     if (permit?.peer !== from || permit.until < clock.monotonic()) throw new PresageError('TRANSFER_TOKEN');
     busyUntil = Math.max(busyUntil, clock.monotonic()) + chunkMs;
     if (chunkMs > 0) await sleep(clock, busyUntil - clock.monotonic());
+    if (signal.aborted) throw new PresageError('CANCELLED');
     return blobs.chunk(permit.content, Number(index));
   });
   return {
@@ -56,7 +57,8 @@ export function virtualTransfers(
       return token;
     },
     async fetch(peer, token, chunk, signal) {
-      const options = { deadlineMs: SILENCE_MS, ...(signal && { signal }) };
+      // A real link that is busy is not silent. Here, a chunk comes at once when it is its turn.
+      const options = { deadlineMs: chunkMs > 0 ? TOKEN_MS : SILENCE_MS, ...(signal && { signal }) };
       const startedAt = clock.monotonic();
       const bytes = await streams
         .call(peer, CHUNK, Buffer.from(`${token} ${chunk.index}`), options)

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { CHECKOUT, Cluster, statusOf } from '../../compat/upgrade/cluster.ts';
 import { until } from '../../e2e/daemon.ts';
-import { drawPlot } from '../../sim/rules/logins/draw.ts';
+import { drawBasicPlot } from '../../sim/rules/logins/draw.ts';
 import { judge } from '../../sim/rules/logins/oracle/judge.ts';
 import { type Caches, play } from '../../sim/rules/logins/play.ts';
 import { hostOf, type Page, type Plot, type Step, siteTableOf } from '../../sim/rules/logins/plot.ts';
@@ -31,7 +31,7 @@ const ZONE = 'proxy_cache_path cache keys_zone=all:1m;';
 
 /** Slow spells and half of the pages are left out, because this process acts in two plays in real time. */
 function plotOf(seed: number): Plot {
-  const drawn = drawPlot(seed, THREADS.length);
+  const drawn = drawBasicPlot(seed, THREADS.length);
   const pages = drawn.pages.filter((_, index) => index % 2 === 0);
   const steps = drawn.steps.filter(
     ({ type, page }) => type === 'kill' || (type !== 'slow' && pages.includes(page)),

@@ -13,6 +13,7 @@ import {
 import { HABITS, type Habit, USUAL_HABITS } from './habits.ts';
 import { drawFile, drawSetup } from './setup.ts';
 import { type Theme, ThemedDraws } from './themes.ts';
+import { twisted } from './twists.ts';
 
 /** Bytes that the clients of a plot read at most, about. They decide how long a seed takes. */
 const BYTES_MAX = 56 * MIB;
@@ -36,7 +37,10 @@ interface Kind {
   draw(scene: Scene): Action;
 }
 
-export function drawPlot(seed: number, pops?: number): Plot {
+export const drawPlot = (seed: number, pops?: number): Plot =>
+  twisted(drawBasicPlot(seed, pops), pops === undefined);
+
+export function drawBasicPlot(seed: number, pops?: number): Plot {
   const draws = new ThemedDraws(seed);
   const setup = drawSetup(draws, pops);
   const files = Array.from({ length: draws.pick([1, 1, 1, 1, 1, 2]) }, () => drawFile(draws, setup));

@@ -1,8 +1,13 @@
+import type { Exceptions } from '../../exceptions.ts';
 import type { Target } from '../editions.ts';
 import { type Event, type Exchange, type Fetch, type History, overlap, type Period } from '../history.ts';
-import { type Action, type File, MIB, type Setup, type Shortage } from '../plot.ts';
+import { type Action, type File, MIB, PAGES, type Setup, type Shortage } from '../plot.ts';
 
-// The oracles know only the manual, the plot, and what clients and origins have seen. They import nothing of the product.
+// The oracles know only the plot, and what clients and origins have seen. They import nothing of the product. Those in this
+// folder compare with the origin without a cache, and only `test/sim/exceptions.ts` excuses a difference. `budgets/` has the
+// bounds for cost and waiting, which may be tuned.
+
+const PRESET_LIFETIMES_MS = { static: 3_600_000, wordpress: 600_000 };
 
 export interface Violation {
   readonly oracle: 'bytes' | 'cost' | 'refusals' | 'waiting' | 'rest';
@@ -27,10 +32,12 @@ export const about = (exchange: Exchange, what: string, detail = ''): Finding =>
 export class Evidence {
   readonly history: History;
   readonly setup: Setup;
+  readonly exceptions: Exceptions;
   readonly exchanges: ReadonlyMap<string, readonly Exchange[]>;
   readonly #fetches: ReadonlyMap<string, readonly Fetch[]>;
 
-  constructor(history: History) {
+  constructor(history: History, exceptions: Exceptions) {
+    this.exceptions = exceptions;
     this.history = history;
     this.setup = history.plot.setup;
     this.exchanges = Map.groupBy(history.exchanges, ({ path }) => path);
@@ -57,9 +64,15 @@ export class Evidence {
     );
   }
 
+  /** Whether a request is for the origin beside a folder, which the troubles of the folder's origin must not affect. */
+  isAtMain({ visit }: Exchange): boolean {
+    return this.setup.hasFolder === true && visit.file === PAGES;
+  }
+
   /** Whether a request meets an outage for which no spare stands in. A silent origin can use up its time. */
-  hasNoOrigin(period: Period, lingerMs = 0): boolean {
-    return this.during(period, ['outage'], lingerMs).some(
+  hasNoOrigin(exchange: Exchange, lingerMs = 0): boolean {
+    if (this.isAtMain(exchange)) return false;
+    return this.during(exchange, ['outage'], lingerMs).some(
       ({ action }) => this.setup.second !== 'spare' || (action.type === 'outage' && action.how === 'silent'),
     );
   }
@@ -73,7 +86,8 @@ export class Evidence {
 
   /** Returns how long a response is fresh, ms, or `undefined` if it may not be stored. */
   lifetimeMsOf({ lifetime }: File): number | undefined {
-    if (lifetime === 'unstated') return this.setup.site.lifetime && 3_600_000;
+    const { lifetime: ofRule, preset } = this.setup.site;
+    if (lifetime === 'unstated') return ofRule ? 3_600_000 : preset && PRESET_LIFETIMES_MS[preset];
     return lifetime === 'no-store' ? undefined : 1_000 * lifetime;
   }
 

@@ -1,4 +1,4 @@
-import { editionFor } from '../editions.ts';
+import { editionFor, isInOffice } from '../editions.ts';
 import { type Exchange, type Fetch, overlap, revisionsOf } from '../history.ts';
 import { KIB, PAGES } from '../plot.ts';
 import { about, type Evidence, type Finding, inSeconds, sum } from './evidence.ts';
@@ -45,13 +45,11 @@ function mayRefuse(evidence: Evidence, exchange: Exchange, status: number): bool
 }
 
 function mayBeCut(evidence: Evidence, exchange: Exchange): boolean {
-  const { file, path, start, end } = exchange;
-  const since = start - (evidence.lifetimeMsOf(file) ?? 0) - AFTERMATH_MS;
-  const hasChanged = revisionsOf(evidence.history, path).some(({ at }) => since <= at && at <= end);
-  const isLostWithSource = !evidence.isResumable(file) && evidence.during(exchange, ['crash']).length > 0;
+  const isLostWithSource =
+    !evidence.isResumable(exchange.file) && evidence.during(exchange, ['crash', 'partition']).length > 0;
   return (
     isSilent(exchange) ||
-    hasChanged ||
+    wouldMix(evidence, exchange) ||
     isLostWithSource ||
     isForbidden(exchange) ||
     hasOriginFailed(evidence, exchange) ||
@@ -59,8 +57,15 @@ function mayBeCut(evidence: Evidence, exchange: Exchange): boolean {
   );
 }
 
-const isForbidden = ({ file, visit }: Exchange): boolean =>
-  file.audience === 'preview' && visit.person === 'guest';
+/** Whether the origin no longer has the edition with which a response has begun. */
+function wouldMix({ history }: Evidence, { path, runs, end }: Exchange): boolean {
+  const current = revisionsOf(history, path).findLast(({ at }) => at <= end)!;
+  // Without a byte, a response may be of any earlier edition.
+  return runs[0]?.editions.some(({ revision }) => revision !== current) ?? current.number > 1;
+}
+
+const isForbidden = ({ file: { audience }, visit, address }: Exchange): boolean =>
+  audience === 'office' ? !isInOffice(address) : audience === 'preview' && visit.person === 'guest';
 
 /** Whether a client needs longer for a piece of 256 KiB than `http.idleTimeout` or the origin allow. */
 const isSilent = ({ read, visit }: Exchange): boolean =>
@@ -120,8 +125,8 @@ function competes(evidence: Evidence, exchange: Exchange): boolean {
     fetch.status < 300 &&
     overlap(fetch, exchange);
   const hasChanged = evidence
-    .during({ start: 0, end: exchange.end }, ['purge', 'write', 'change'])
-    .some((event) => event.path === path);
+    .during({ start: 0, end: exchange.end }, ['purge', 'write', 'change', 'move'])
+    .some((event) => (event.path ?? path) === path);
   return (
     !isPlain ||
     // After a purge or a change, a PoP may go directly, and does not wait for the end of its parent's response.
@@ -140,13 +145,14 @@ export function isCutOff(evidence: Evidence, exchange: Exchange): boolean {
   const { visit, read, file, condition } = exchange;
   return (
     visit.pop === evidence.setup.cutOff &&
+    !evidence.isAtMain(exchange) &&
     (!evidence.isAnonymous(exchange) ||
       read.method === 'HEAD' ||
       // A request that the origin has refused to a parent goes directly, because the outage may have ended.
       evidence.fetchesOf(exchange).some((fetch) => fetch.status === 403 && overlap(fetch, exchange)) ||
       // A range or a condition is passed on unless the response to it can be stored.
       ((!evidence.isSliced(file) || isForbidden(exchange)) && (read.range ?? condition) !== undefined) ||
-      evidence.during(exchange, ['crash'], 60_000).length > 0 ||
+      evidence.during(exchange, ['crash', 'partition'], 60_000).length > 0 ||
       lacksParent(evidence, exchange) ||
       evidence.lacks(exchange, 'memory'))
   );

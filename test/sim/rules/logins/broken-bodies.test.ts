@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { drawPlot } from './draw.ts';
+import { drawBasicPlot } from './draw.ts';
 import { judge } from './oracle/judge.ts';
 import type { Page, Step } from './plot.ts';
 import { simulate } from './simulation.ts';
@@ -8,7 +8,7 @@ import { simulate } from './simulation.ts';
 it.each(['cut', 'stall'] as const)(
   'completes the waiters of a changing page after the fault %s',
   async (fault) => {
-    const drawn = drawPlot(1, 3);
+    const drawn = drawBasicPlot(1, 3);
     const page: Page = {
       ...drawn.pages[0]!,
       logins: [],
@@ -44,7 +44,7 @@ it.each(['cut', 'stall'] as const)(
 );
 
 it('completes a download although the origin has stalled on a slice that another client requested', async () => {
-  const drawn = drawPlot(1, 1);
+  const drawn = drawBasicPlot(1, 1);
   const page: Page = {
     ...drawn.pages[0]!,
     logins: [],

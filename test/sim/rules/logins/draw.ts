@@ -1,4 +1,4 @@
-import { SeededDraws } from '../../world/random.ts';
+import { SeededDraws, twistDraws } from '../../world/random.ts';
 import { SMALL } from '../../world/sizes.ts';
 import type { Headers } from '../history.ts';
 import { MIB } from '../responses.ts';
@@ -93,6 +93,68 @@ const RULES: readonly PageRule[] = [
 ];
 
 export function drawPlot(seed: number, size?: number): Plot {
+  const draws = twistDraws(seed);
+  return withBrokenExport(draws.apart(), withPreset(draws, drawBasicPlot(seed, size)));
+}
+
+/** Adds a member's own download that breaks off, just when the session is due for its rotation. */
+function withBrokenExport(draws: SeededDraws, plot: Plot): Plot {
+  if (!draws.chance(0.3)) return plot;
+  const page: Page = {
+    ...plot.pages[0]!,
+    path: `/app/p${plot.pages.length}x.zip`,
+    logins: ['cookie'],
+    guestStatus: 403,
+    memberHeaders: draws.pick<Headers>([
+      { 'cache-control': 'private' },
+      { 'cache-control': 'max-age=600', vary: 'Cookie' },
+    ]),
+    personal: ['body'],
+    etag: 'own',
+    hasRanges: true,
+    hasLength: true,
+    thinkMs: 0,
+    pieceMs: 200,
+    rotationMs: 3_000,
+    rule: {},
+  };
+  const person: Person = { id: 1 + PAGES * AUDIENCE + APPS * REGULARS, pop: 0, has: ['cookie'] };
+  const steps: Step[] = [
+    { type: 'fault', fault: 'cut', at: 0, page },
+    { type: 'visit', person, method: 'GET', headers: {}, at: 2_800, page },
+  ];
+  return {
+    ...plot,
+    pages: [...plot.pages, page],
+    steps: [...plot.steps, ...steps].sort((a, b) => a.at - b.at),
+  };
+}
+
+/** Puts some sites under a preset. Their origins state fewer lifetimes, and their operators write no rules. */
+function withPreset(draws: SeededDraws, plot: Plot): Plot {
+  const preset = draws.pick([undefined, undefined, undefined, 'static', 'wordpress'] as const);
+  if (!preset) return plot;
+  const unstated = (headers: Headers) =>
+    Object.fromEntries(
+      Object.entries(headers).filter(
+        ([name, value]) => !name.endsWith('-control') || /private|no-/.test(value),
+      ),
+    );
+  const pages = new Map(
+    plot.pages.map((page): [Page, Page] => {
+      const { guestHeaders, memberHeaders } = page;
+      const headers = draws.chance(0.6) && {
+        guestHeaders: unstated(guestHeaders),
+        memberHeaders: unstated(memberHeaders),
+      };
+      return [page, { ...page, ...headers, preset, rule: {} }];
+    }),
+  );
+  const steps = plot.steps.map((step) => ({ ...step, page: pages.get(step.page)! }));
+  return { ...plot, site: { ...plot.site, preset }, pages: [...pages.values()], steps };
+}
+
+export function drawBasicPlot(seed: number, size?: number): Plot {
   const draws = new SeededDraws(seed);
   const drawn = draws.pick([1, 2, 3, 3, 3, 4]);
   const pops = size ?? drawn;

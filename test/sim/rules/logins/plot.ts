@@ -66,6 +66,8 @@ export interface Page {
   /** The time at which all signed links expire, ms. */
   readonly linksExpireAt: number;
   readonly rule: PageRule;
+  /** The preset that gives it a lifetime if its origin states none. */
+  readonly preset?: 'static' | 'wordpress';
   /** Whether a gateway before the PoPs joins the cookies with commas. */
   readonly hasGateway?: boolean;
   /** The name of the session cookie; `session` by default. */
@@ -125,10 +127,10 @@ export type Step = Action & { readonly at: number; readonly page: Page };
 export interface Plot {
   readonly seed: number;
   readonly pops: number;
-  /** Keys of the site, as in TOML. No page has a type that one of these presets is meant for. */
+  /** Keys of the site, as in TOML. No page has a type that `hls` or `vod` is meant for. */
   readonly site: {
     readonly shield: 'auto' | 'home' | 'off';
-    readonly preset?: 'hls' | 'vod';
+    readonly preset?: 'hls' | 'vod' | Page['preset'];
     readonly prefetch?: true;
   };
   /** The PoP that the allow list of the origin lacks. */

@@ -1,4 +1,5 @@
-import { drawPlot } from './draw.ts';
+import { Verdicts } from '../../verdicts.ts';
+import { drawBasicPlot, drawPlot } from './draw.ts';
 import type { Violation } from './oracle/case.ts';
 import { judge } from './oracle/judge.ts';
 import type { Step } from './plot.ts';
@@ -13,38 +14,30 @@ export interface LoginsRun {
   readonly seeds: number;
   readonly from: number;
   readonly pops: number | undefined;
+  /** Whether the plots have no twists. */
+  readonly basic: boolean;
   /** Only violations whose text matches count. */
   readonly only: RegExp;
   /** Number of kinds of violations whose history is printed. */
   readonly stories: number;
 }
 
-/** Plays one plot per seed. Prints the violations, and returns the number of seeds that have some. */
-export async function runLogins({ seeds, from, pops, only, stories }: LoginsRun): Promise<number> {
-  const seedsByKind = new Map<string, number[]>();
-  let [failed, requests, hits] = [0, 0, 0];
+/** Plays one plot per seed. Prints the violations, and returns how many seeds have failed. */
+export async function runLogins({ seeds, from, pops, basic, only, stories }: LoginsRun): Promise<number> {
+  const verdicts = new Verdicts('logins');
+  let [requests, hits] = [0, 0];
   for (let seed = from; seed < from + seeds; seed += 1) {
-    const recording = await simulate(drawPlot(seed, pops));
-    const violations = judge(recording).filter(({ what }) => only.test(what));
+    const recording = await simulate((basic ? drawBasicPlot : drawPlot)(seed, pops));
+    const violations = judge(recording, verdicts.exceptions).filter(({ what }) => only.test(what));
     requests += recording.exchanges.length;
     hits += hitsOf(recording);
-    if (violations.length > 0) failed += 1;
-    for (const violation of violations) {
-      const known = seedsByKind.get(violation.what);
-      seedsByKind.set(violation.what, [...(known ?? []), seed]);
-      if (known || seedsByKind.size > stories) continue;
-      const again = `npm run sim -- --world logins --seeds 1 --from ${seed}${pops ? ` --pops ${pops}` : ''}`;
+    for (const violation of verdicts.add(seed, violations, stories)) {
+      const again = `npm run sim -- --world logins --seeds 1 --from ${seed}${pops ? ` --pops ${pops}` : ''}${basic ? ' --basic' : ''}`;
       process.stdout.write(`${await shortStoryOf(recording, violation)}  again: ${again}\n\n`);
     }
   }
-  for (const [what, found] of [...seedsByKind].sort())
-    process.stdout.write(
-      `${found.length}× ${what}; ${new Set(found).size} seeds, first ${[...new Set(found)].slice(0, 5).join(', ')}\n`,
-    );
-  process.stdout.write(
-    `${requests} requests, ${hits} hits, ${process.uptime().toFixed(0)} s\n${seeds - failed} passed, ${failed} failed\n`,
-  );
-  return failed;
+  process.stdout.write(`${requests} requests, ${hits} hits, ${process.uptime().toFixed(0)} s\n${verdicts}\n`);
+  return verdicts.failed;
 }
 
 export const hitsOf = ({ exchanges }: Recording): number =>

@@ -1,3 +1,4 @@
+import type { Exceptions } from '../../exceptions.ts';
 import {
   ARRIVAL_ID,
   type Arrival,
@@ -57,12 +58,14 @@ export const isSharedDespiteCookies = ({ request, response }: Arrival): boolean 
 /** Relates the requests of clients to those that the origin has received. */
 export class Evidence {
   readonly history: History;
+  readonly exceptions: Exceptions;
   readonly #exchanges: ReadonlyMap<string | undefined, Exchange>;
   readonly #arrivals: ReadonlyMap<string | undefined, Arrival>;
   readonly #exchangesByResource: ReadonlyMap<Resource | undefined, Exchange[]>;
   readonly #arrivalsByResource: ReadonlyMap<Resource | undefined, Arrival[]>;
 
-  constructor(history: History) {
+  constructor(history: History, exceptions: Exceptions) {
+    this.exceptions = exceptions;
     this.history = history;
     this.#exchanges = new Map(history.exchanges.map((exchange) => [exchange.id, exchange]));
     this.#arrivals = new Map(history.arrivals.map((arrival) => [arrival.id, arrival]));
@@ -147,18 +150,22 @@ export class Evidence {
   }
 
   /** Returns what the origin would have given a client at a time, had it seen only the requests of clients. */
-  expected(exchange: Exchange, now: number, sent = exchange.request.headers): Response {
-    const { request, resource, address } = exchange;
-    const headers = { ...sent, 'x-forwarded-for': address, 'x-forwarded-host': request.host };
-    const moment = {
-      now,
-      uses: this.exchangesFor(resource).indexOf(exchange),
-      version: versionOf(this.history, resource, now),
-    };
-    const respond = ({ target }: Request) => resource.respond({ ...request, target, headers }, moment);
-    const response = respond(this.intended(exchange));
+  direct(exchange: Exchange, now: number, changes: Partial<Request> = {}): Response {
+    const { resource, address } = exchange;
+    const request = { ...exchange.request, ...changes };
+    const headers = { ...request.headers, 'x-forwarded-for': address, 'x-forwarded-host': request.host };
+    const uses = this.exchangesFor(resource).indexOf(exchange);
+    return resource.respond(
+      { ...request, headers },
+      { now, uses, version: versionOf(this.history, resource, now) },
+    );
+  }
+
+  /** The same without the parameters that the operator has told Presage to remove. */
+  expected(exchange: Exchange, now: number, headers = exchange.request.headers): Response {
+    const response = this.direct(exchange, now, { headers, target: this.intended(exchange).target });
     // A redirect must keep the parameters that were removed.
-    return response.status === 301 ? respond(request) : response;
+    return response.status === 301 ? this.direct(exchange, now, { headers }) : response;
   }
 
   /** Returns the requests of other clients that have shown the PoP of an exchange a response for its resource. */

@@ -1,9 +1,14 @@
 /** The part of RFC 9110 and RFC 9111 that the traffic needs. It shares no code with the product. */
 import { gunzipSync } from 'node:zlib';
+import type { ClientResponse } from '../../world/client.ts';
 import { EXCHANGE_ID, type Request, type Response } from '../history.ts';
 import type { Settings } from '../settings.ts';
 
 const DAY_MS = 86_400_000;
+/** Fields without which a client cannot use a response. */
+const ESSENTIAL = ['access-control-allow-origin', 'content-type', 'location'];
+/** Checksums of the content of a message, which a range does not share with its whole. */
+const OF_WHOLE = ['content-digest', 'x-amz-checksum-sha256'];
 
 export const isSafe = ({ method }: Pick<Request, 'method'>): boolean => method === 'GET' || method === 'HEAD';
 
@@ -99,9 +104,33 @@ export function narrowed(response: Response, request: Request): Response {
   const end = Math.min(size, range.end);
   return {
     status: 206,
-    headers: { ...response.headers, 'content-range': `bytes ${range.start}-${end - 1}/${size}` },
+    headers: {
+      ...Object.fromEntries(Object.entries(response.headers).filter(([name]) => !OF_WHOLE.includes(name))),
+      'content-range': `bytes ${range.start}-${end - 1}/${size}`,
+    },
     body: response.body.subarray(range.start, end),
   };
+}
+
+/** Returns the part in which a client's response differs from a complete one of the origin. */
+export function differenceFrom(
+  complete: Response,
+  request: Request,
+  received: ClientResponse,
+): string | undefined {
+  const got = { status: received.status, headers: Object.fromEntries(received.headers), body: received.body };
+  // Ranges and conditions are optional, and servers differ in their validators.
+  const etag = received.headers.get('etag') ?? '"unknown"';
+  const isNarrowed = got.status === 206 || got.status === 304;
+  const wanted = isNarrowed
+    ? narrowed({ ...complete, headers: { ...complete.headers, etag } }, request)
+    : complete;
+  if (got.status !== wanted.status) return 'status';
+  if (got.status === 206 && OF_WHOLE.some((name) => name in got.headers)) return 'digest';
+  const field = [...ESSENTIAL, 'content-range'].find(
+    (name) => got.status !== 304 && name in wanted.headers && got.headers[name] !== wanted.headers[name],
+  );
+  return field ?? (request.method === 'HEAD' || decoded(got).equals(decoded(wanted)) ? undefined : 'body');
 }
 
 /** Returns a target without the parameters that the rule of its site removes, and in the order that it asks for. */

@@ -1,15 +1,18 @@
+import type { Exceptions } from '../../exceptions.ts';
 import type { Arrival, Exchange, Headers, History, Request } from '../history.ts';
-import { RULED_HOST } from '../settings.ts';
+import { RULED_HOST, TWISTED_SITES } from '../settings.ts';
 import { Evidence, type Finding, type Rule } from './evidence.ts';
 import { once } from './once.ts';
 import { own } from './own.ts';
 import { reached } from './reached.ts';
+import { reference } from './reference.ts';
 import { onceUnderRules, ownUnderRules, unchangedUnderRules } from './ruled.ts';
 import { trial } from './trial.ts';
 import { unchanged } from './unchanged.ts';
 import { whole } from './whole.ts';
 
 const RULES: Readonly<Record<string, Rule>> = {
+  Reference: reference,
   Once: once,
   Own: own,
   Unchanged: unchanged,
@@ -24,6 +27,8 @@ const RULES_UNDER_RULES: typeof RULES = {
   Unchanged: unchangedUnderRules,
   Whole: whole,
 };
+/** For these sites, the oracle knows nothing of how Presage may change requests. */
+const RULES_UNDER_TWISTS: typeof RULES = { Reference: reference, Whole: whole, Reached: reached };
 /** Maximum number of origin requests that are shown for a violation. */
 const SHOWN_MAX = 5;
 
@@ -39,16 +44,22 @@ export interface Violation {
 }
 
 /** Applies all rules to a run. */
-export function judge(history: History): Violation[] {
-  const part = (isRuled: boolean) => {
-    const isIn = ({ request }: Exchange | Arrival) => (request.host === RULED_HOST) === isRuled;
-    return new Evidence({
+export function judge(history: History, exceptions: Exceptions): Violation[] {
+  const rulesOf = ({ request: { host } }: Exchange | Arrival) =>
+    host === RULED_HOST
+      ? RULES_UNDER_RULES
+      : TWISTED_SITES.some(({ hosts }) => hosts[0] === host)
+        ? RULES_UNDER_TWISTS
+        : RULES;
+  return [RULES, RULES_UNDER_RULES, RULES_UNDER_TWISTS].flatMap((rules) => {
+    const isIn = (one: Exchange | Arrival) => rulesOf(one) === rules;
+    const part = {
       ...history,
       exchanges: history.exchanges.filter(isIn),
       arrivals: history.arrivals.filter(isIn),
-    });
-  };
-  return [...violationsOf(RULES, part(false)), ...violationsOf(RULES_UNDER_RULES, part(true))];
+    };
+    return violationsOf(rules, new Evidence(part, exceptions));
+  });
 }
 
 function violationsOf(rules: typeof RULES, evidence: Evidence): Violation[] {

@@ -1,22 +1,10 @@
 import type { ClientResponse } from '../../world/client.ts';
 import type { Arrival, Exchange, Request, Response } from '../history.ts';
-import { COVERED_PREFIX } from '../settings.ts';
+import { SHELTERED_PREFIX } from '../settings.ts';
 import { deadlineOf, type Evidence, isSharedDespiteCookies, type Rule, TRAVEL_MS } from './evidence.ts';
-import {
-  accepts,
-  decoded,
-  hasDirective,
-  isPlain,
-  narrowed,
-  staleMs,
-  unknownHeadersOf,
-  varyOf,
-} from './http.ts';
+import { accepts, differenceFrom, hasDirective, isPlain, staleMs, unknownHeadersOf, varyOf } from './http.ts';
 
-/** Fields without which a client cannot use a response. */
-const ESSENTIAL = ['access-control-allow-origin', 'content-type', 'location'];
-
-/** A client gets what the origin would have given it, or a response of another client that may be shared. */
+/** A client gets what the origin would have given it, or what the table of sharing allows. That is less than `reference.ts` excuses. */
 export const own: Rule = function* (evidence) {
   for (const exchange of evidence.history.exchanges) {
     const { received } = exchange;
@@ -96,22 +84,6 @@ function withoutIdleHeaders(exchange: Exchange, now: number, evidence: Evidence)
   return full.status === bare.status && full.body.equals(bare.body) ? { ...request, headers } : request;
 }
 
-/** Returns the part in which a client's response differs from a complete one of the origin. */
-function differenceFrom(complete: Response, request: Request, received: ClientResponse): string | undefined {
-  const got = { status: received.status, headers: Object.fromEntries(received.headers), body: received.body };
-  // Ranges and conditions are optional, and servers differ in their validators.
-  const etag = received.headers.get('etag') ?? '';
-  const isNarrowed = got.status === 206 || got.status === 304;
-  const wanted = isNarrowed
-    ? narrowed({ ...complete, headers: { ...complete.headers, etag } }, request)
-    : complete;
-  if (got.status !== wanted.status) return 'status';
-  const field = [...ESSENTIAL, 'content-range'].find(
-    (name) => got.status !== 304 && name in wanted.headers && got.headers[name] !== wanted.headers[name],
-  );
-  return field ?? (request.method === 'HEAD' || decoded(got).equals(decoded(wanted)) ? undefined : 'body');
-}
-
 /** Whether a storable response to `first` may be given to `second`. Headers that no cache knows count as if Vary named them. */
 function mayShare(first: Request, response: Response, second: Request): boolean {
   // Brackets and their escapes are one URL, unless the origin answers one of them with an error or a redirect.
@@ -145,7 +117,7 @@ function whyNotReusable(exchange: Exchange, source: Arrival, evidence: Evidence)
     .changesOf(exchange.resource)
     .some((change) => source.at < change.at && deadlineOf(change, exchange.pop) <= exchange.startedAt);
   if (isOutdated) return 'a client got a response from before a write or a purge';
-  const isCovered = request.target.startsWith(COVERED_PREFIX) || staleMs(response, 'if-error') > 0;
+  const isCovered = request.target.startsWith(SHELTERED_PREFIX) || staleMs(response, 'if-error') > 0;
   if (isCovered && evidence.meetsOutage(exchange) && !hasDirective(response, 'must-revalidate'))
     return undefined;
   const expiry = source.answeredAt + evidence.lifetimeOf(source) + staleMs(response, 'while-revalidate');

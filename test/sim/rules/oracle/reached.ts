@@ -17,7 +17,7 @@ export const reached: Rule = function* (evidence) {
       evidence.arrivalsOf(exchange).every(({ sentAt }) => sentAt > exchange.startedAt + HELD_MS)
     )
       yield { what: 'a long poll was held back, so that it could miss an event', exchange };
-    if (!received?.whole || evidence.sourceOf(exchange)) continue;
+    if (!received?.whole || exchange.resource.isClosed || evidence.sourceOf(exchange)) continue;
     // A 304 need not repeat the field that names its source.
     if (received.status === 304 && received.headers.get('etag') === request.headers['if-none-match'])
       continue;

@@ -3,7 +3,7 @@ import { type Edition, REWRITTEN_PREFIX } from '../editions.ts';
 import type { Arrival, Exchange, History, Request } from '../history.ts';
 import { EffectiveRules } from './effective-rules.ts';
 import { type Evidence, isSharedDespiteCookies, type Rule, TRAVEL_MS } from './evidence.ts';
-import { hasSession, narrowed, unknownHeadersOf } from './http.ts';
+import { differenceFrom, hasSession, narrowed, unknownHeadersOf } from './http.ts';
 import { forbiddenShields, mayMeetPurge, repeatedRequests } from './once.ts';
 
 /** Time for which a request that Presage makes up may follow the rules under which it was planned, virtual ms. */
@@ -65,7 +65,17 @@ function mayBeStripped(
 }
 
 /** A client gets the response to its own request, or one that the active rules would fetch and keep for it. */
-export const ownUnderRules = forEachExchange((exchange, effectiveRules, evidence) => {
+export const ownUnderRules: Rule = function* (evidence) {
+  const findings = [...againstRules(evidence)];
+  yield* findings;
+  for (const exchange of evidence.history.exchanges) {
+    const { request, received, startedAt } = exchange;
+    if (received?.whole && differenceFrom(evidence.direct(exchange, startedAt), request, received))
+      evidence.exceptions.excuse(4, { isWritten: !findings.some((one) => one.exchange === exchange) });
+  }
+};
+
+const againstRules = forEachExchange((exchange, effectiveRules, evidence) => {
   const { received, request } = exchange;
   if (!received) return 'a client got no response';
   const header = Object.entries(effectiveRules.responseHeaders).find(

@@ -1,3 +1,4 @@
+import type { Exceptions } from '../../../exceptions.ts';
 import { EXCHANGE_ID } from '../../history.ts';
 import { representationOf } from '../application.ts';
 import { grouped, ofPage } from '../groups.ts';
@@ -19,6 +20,7 @@ export interface Violation {
 /** One exchange, with the part of the recording that concerns its page, up to its end. */
 export interface Case extends Exchange {
   readonly recording: Recording;
+  readonly exceptions: Exceptions;
   readonly steps: readonly Step[];
   readonly others: readonly Exchange[];
   readonly arrivals: readonly Arrival[];
@@ -33,7 +35,7 @@ export interface Case extends Exchange {
 const ofExchange = grouped(({ request }: Arrival) => request.headers[EXCHANGE_ID]);
 const ofType = grouped(({ type }: Step) => type);
 
-export function caseOf(recording: Recording, exchange: Exchange): Case {
+export function caseOf(recording: Recording, exchange: Exchange, exceptions: Exceptions): Case {
   const { id, page, request, startedAt, endedAt } = exchange;
   const { plot, exchanges } = recording;
   const steps = ofPage(plot.steps, page).filter((step) => step.at <= endedAt);
@@ -45,6 +47,7 @@ export function caseOf(recording: Recording, exchange: Exchange): Case {
   return {
     ...exchange,
     recording,
+    exceptions,
     steps,
     others: ofPage(exchanges, page).filter((one) => one !== exchange && one.startedAt <= endedAt),
     arrivals,

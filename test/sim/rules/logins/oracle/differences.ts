@@ -1,16 +1,19 @@
 /** A response that the origin has not sent for this very request must be a stored one that this client may get at this time. */
+import { covers } from '../../../exceptions.ts';
 import { ARRIVAL_ID, EXCHANGE_ID } from '../../history.ts';
 import { hasOnlyAnalytics, isSafe } from '../../oracle/http.ts';
 import { isResumable, isUnchanged, representationOf } from '../application.ts';
 import { NOBODY } from '../marks.ts';
 import type { Arrival, Exchange, Representation, Request } from '../record.ts';
 import { type Case, SLACK_MS, wouldFailDirectly } from './case.ts';
+import { isForEverybody, isSameByValidator } from './excuses.ts';
 import { isError } from './failures.ts';
 import {
   forbidsStale,
   formsOf,
   isAnonymous,
   isAnswered,
+  isGuessed,
   isKnownLink,
   isShareable,
   isSigned,
@@ -18,7 +21,6 @@ import {
   lifetimeMs,
   mayServe,
   personalHeadersOf,
-  says,
   staleMs,
 } from './sharing.ts';
 
@@ -50,12 +52,12 @@ export function difference(one: Case): string | undefined {
     return 'leak: a client that the origin refuses gets the page';
   const sources = arrivals.filter((arrival) => shows(one, arrival.whole) && mayServe(arrival, request));
   if (sources.length === 0)
-    return isDueToKey(one)
+    return one.exceptions.excuse(4, { isWritten: isDueToKey(one) })
       ? undefined
       : `difference: a client gets a ${received.status} that is not meant for it`;
   if (isNeverRenewed(one)) return 'stale: a slow page is not renewed';
-  // The origin renews a stored response by naming its validator, whichever body it would have sent.
-  if (one.own.some(({ status }) => status === 304)) return undefined;
+  const confirmation = one.own.find(({ status }) => status === 304);
+  if (confirmation && (isRight || isSameByValidator(one, sources.at(-1)!, confirmation))) return undefined;
   const renewals = sources.flatMap((source) =>
     arrivals
       .filter((later) => later.at > source.at && validatorOf(later) === validatorOf(source))
@@ -65,20 +67,38 @@ export function difference(one: Case): string | undefined {
       .flatMap((later) => [later, { ...later, whole: source.whole }]),
   );
   const purges = recording.purges.filter(
-    (purge) => purge.page === page && purge.by !== 'other tag' && !purge.isSoft && purge.endedAt < startedAt,
+    (purge) => purge.page === page && purge.by !== 'other tag' && purge.endedAt < startedAt,
   );
   const valid = [...sources, ...renewals].filter((source) => purges.every(({ at }) => at <= source.at));
   if (valid.length === 0) return 'stale: a client gets a purged response';
   if (valid.every((source) => isOverwritten(one, source)))
     return 'stale: a client gets what a write at its PoP has replaced';
   const overdueMs = (source: Arrival) => startedAt - answeredAt(source) - lifetimeMs(source) - SLACK_MS;
-  if (valid.some((source) => overdueMs(source) <= 0 || isArriving(one, source)))
-    return isRight ? undefined : lockout(one, valid);
-  const usable = valid.filter(
-    (source) => overdueMs(source) <= staleMs(source, 'while-revalidate') || coversError(one, source),
-  );
-  if (usable.length === 0) return `stale: a client gets an expired response${circumstanceOf(one, valid)}`;
-  return isWithdrawn(one, usable) ? 'stale: a client gets a withdrawn response' : undefined;
+  const fresh = valid.filter((source) => overdueMs(source) <= 0);
+  if (fresh.length > 0) return isRight ? undefined : (whyNotOwn(one, fresh) ?? lockout(one, valid));
+  const factsOf = (source: Arrival) => ({
+    overdueMs: overdueMs(source),
+    whileRevalidateMs: staleMs(source, 'while-revalidate'),
+    ifErrorMs: ifErrorMs(one, source),
+    isOriginFailing: ifErrorMs(one, source) > 0,
+  });
+  const usable = valid.filter((source) => covers(3, factsOf(source)));
+  if (!usable.some((source) => one.exceptions.excuse(3, factsOf(source))))
+    return `stale: a client gets an expired response${circumstanceOf(one, valid)}`;
+  if (isWithdrawn(one, usable)) return 'stale: a client gets a withdrawn response';
+  return isRight ? undefined : whyNotOwn(one, usable);
+}
+
+/** Judges a response that the origin would not give this client now. It may have done so when it sent one of the sources. */
+function whyNotOwn(one: Case, sources: readonly Arrival[]): string | undefined {
+  const { recording, page, request, direct, received } = one;
+  // Only the origin's own lifetime says how long a link may outlive its end.
+  const isLink = (source: Arrival) =>
+    isSigned(request) && isGuessed(source) && direct.every(({ member }) => !member);
+  const wasOwn = (source: Arrival) =>
+    !isLink(source) && shows(one, representationOf(recording, page, request, source.at));
+  if (sources.some(wasOwn) || sources.some((source) => isForEverybody(one, source))) return undefined;
+  return `difference: a client gets a ${received?.status} that the origin would not give it${page.preset ? ', under a preset' : ''}`;
 }
 
 function circumstanceOf({ request, own }: Case, sources: readonly Arrival[]): string {
@@ -138,12 +158,9 @@ const isDueToKey = (one: Case): boolean =>
       formsOf(one.page, one.request).some(({ cookie }) => cookie === arrival.request.headers.cookie),
   );
 
-/** Whether the client has come while another one was still reading this response from the origin. */
-const isArriving = ({ others, startedAt }: Case, { request, fault }: Arrival): boolean =>
-  !fault && others.some(({ id, endedAt }) => id === request.headers[EXCHANGE_ID] && startedAt <= endedAt);
-
-function coversError(one: Case, source: Arrival): boolean {
-  const { arrivals, page, request } = one;
+/** Returns for how long after its expiry a response may stand in for this request, because the origin fails, ms. */
+function ifErrorMs(one: Case, source: Arrival): number {
+  const { arrivals, page } = one;
   const { headers } = source.whole;
   // While a request is overdue, clients get the expired response at once, even if a later request has brought it.
   const isOverdue = ({ fault, at }: Arrival) =>
@@ -151,14 +168,12 @@ function coversError(one: Case, source: Arrival): boolean {
   const faults = arrivals.filter(
     (other) => isOverdue(other) || ((other.fault || isLate(other)) && other.at >= source.at),
   );
-  if ((!wouldFailDirectly(one) && faults.length === 0) || forbidsStale(headers)) return false;
-  if (page.rule.staleIfError) return true;
+  if ((!wouldFailDirectly(one) && faults.length === 0) || forbidsStale(headers)) return 0;
+  if (page.rule.staleIfError) return 1_000 * Number.parseInt(page.rule.staleIfError, 10);
   // A client's limit is no outage.
   const isLimit = ({ fault }: Arrival) => fault === 429 || fault === 'quota';
   const isOutage = wouldFailDirectly(one) || !(faults.every(isLimit) || one.own.slice(-1).some(isLimit));
-  const isCovered =
-    'lifetime' in page.rule && isShareable(source) && !isSigned(request) && !says(headers, 's-maxage');
-  return isOutage && (isCovered || staleMs(source, 'if-error') > 0);
+  return isOutage ? staleMs(source, 'if-error') : 0;
 }
 
 /** Whether a PoP that had the response has passed on a refusal, or a private page to a guest, since its expiry. */
@@ -212,7 +227,7 @@ const passesForGuest = (request: Request): boolean =>
   (personalHeadersOf(request).length === 0 && !isKnownLink(request)) ||
   (hasOnlyAnalytics(request) && !request.headers.authorization);
 
-/** Members may get the page for guests while guests keep it in the store, but must not keep it there themselves. */
+/** Even where an exception gives members the page for guests, they must not keep it in the store themselves. */
 function lockout(
   { page, direct, arrivals, others, recording, startedAt, request, received, visit }: Case,
   sources: readonly Arrival[],

@@ -4,27 +4,17 @@ import { representationOf } from '../application.ts';
 import type { Page } from '../plot.ts';
 import type { Arrival, Request } from '../record.ts';
 import { accountOf, changesSession } from '../state.ts';
-import { type Case, deathsOf, isAbandoned, SLACK_MS } from './case.ts';
+import { type Case, isAbandoned, SLACK_MS } from './case.ts';
 import { isStorable } from './sharing.ts';
-
-/** The range with which a PoP asks whether a signed request is allowed. */
-const PROBED_RANGE = 'bytes=0-0';
 
 export const effect = (one: Case): string | undefined =>
   isAbandoned(one)
     ? undefined
     : (lostSession(one) ?? spentQuota(one) ?? refusedWrite(one) ?? spentPicture(one) ?? detour(one));
 
-function lostSession({ caused, received, recording, page, request }: Case): string | undefined {
-  // The manual states this limit: no cookie reaches a client from the continuation of a body, or from the pieces of a file.
-  const source = recording.arrivals[Number(received?.headers[ARRIVAL_ID])];
-  const hasBroken = source?.fault === 'cut' || source?.fault === 'stall' || received?.isWhole === false;
-  const continues = ({ id }: Arrival) => source && hasBroken && id > source.id;
-  const isPiece = ({ request: { headers } }: Arrival) =>
-    page.rule.authorize && ![undefined, request.headers.range, PROBED_RANGE].includes(headers.range);
-  const firstLate = caused.find((one) => isPiece(one) || continues(one));
+function lostSession({ caused, received, page }: Case): string | undefined {
   const changes = caused.filter(changesSession);
-  if (!changes.some(({ id }) => !firstLate || id < firstLate.id)) return undefined;
+  if (changes.length === 0) return undefined;
   const lines = received?.headers['set-cookie']?.split(/, ?/) ?? [];
   return changes.some(({ headers }) => lines.includes(headers['set-cookie'] ?? ''))
     ? undefined
@@ -47,17 +37,20 @@ function spentQuota(one: Case): string | undefined {
     (other) => isCounted(other.request) && startedAt < other.endedAt + quota.windowMs + SLACK_MS,
   );
   if (sent.length >= quota.limit) return undefined;
-  // The rule Once allows a repetition after a parent, under `authorize`, and for a URL that can be stored.
-  const mayRepeat = arrivals.some(
+  // `authorize` says that the origin is asked about each client, besides the request for the file.
+  if (one.exceptions.excuse(4, { isWritten: page.rule.authorize !== undefined })) return undefined;
+  const wasAtParent = arrivals.some(
     (arrival) =>
-      isStorable(arrival) ||
-      (accountOf(arrival.request) === accountOf(request) &&
-        isOfParent(one, arrival) &&
-        mayUseParent(one, arrival)),
+      accountOf(arrival.request) === accountOf(request) &&
+      isOfParent(one, arrival) &&
+      mayUseParent(one, arrival),
   );
-  return mayRepeat || page.rule.authorize
-    ? undefined
-    : `effect: a client gets ${quota.status} for ${quota.counts} that it has not caused`;
+  const cause = wasAtParent
+    ? ', after a parent'
+    : arrivals.some(isStorable)
+      ? ', at a URL that can be stored'
+      : '';
+  return `effect: a client gets ${quota.status} for ${quota.counts} that it has not caused${cause}`;
 }
 
 /** Who has read the present version may replace it. `compress` is the operator's word that a weak ETag will do. */
@@ -71,12 +64,8 @@ function refusedWrite({ received, copy, recording, page, request, endedAt }: Cas
     : undefined;
 }
 
-/** The manual states that such a response is lost with a parent that dies. */
-function spentPicture(one: Case): string | undefined {
-  const sender = one.recording.spentPictures.get(one.received?.picture ?? '');
-  const isLost = deathsOf(one).some((pop) => pop === sender);
-  return one.pictureStatus === 410 && !isLost ? 'effect: a one-time picture is used up' : undefined;
-}
+const spentPicture = ({ pictureStatus }: Case): string | undefined =>
+  pictureStatus === 410 ? 'effect: a one-time picture is used up' : undefined;
 
 /** A balancer that hashes addresses would begin a session at another server than the one that the client's PoP reaches. */
 const detour = (one: Case): string | undefined =>
@@ -94,7 +83,7 @@ function mayUseParent(
   { at, request }: Arrival,
 ): boolean {
   if (plot.site.shield !== 'auto') return plot.site.shield === 'home';
-  if (request.target.endsWith('.zip') || page.rule.lifetime) return true;
+  if (request.target.endsWith('.zip') || page.rule.lifetime || page.preset) return true;
   const earlier = arrivals.filter((one) => one.at < at);
   const ofPop = earlier.filter(({ sender }) => sender === visit.person.pop);
   const isOutOfReach = ofPop.some((one) => one.fault && one.fault !== 'quota' && at < one.at + SLACK_MS);

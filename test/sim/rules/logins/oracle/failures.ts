@@ -3,6 +3,7 @@ import { ARRIVAL_ID, EXCHANGE_ID } from '../../history.ts';
 import { accepts, isSafe, rangeOf } from '../../oracle/http.ts';
 import type { Arrival } from '../record.ts';
 import { type Case, deathsOf, isAbandoned, SLACK_MS, wouldFailDirectly } from './case.ts';
+import { isSameByValidator } from './excuses.ts';
 import { isAnonymous, isShareable, lifetimeMs } from './sharing.ts';
 
 /** `http.collapseTimeout`, ms. */
@@ -90,15 +91,14 @@ function getsOnlyOwnResponses({ page, own }: Case): boolean {
   );
 }
 
-/** Whether the origin has called each part of a body shareable, and has given all of them the body's strong ETag. */
-const isDeclaredOne = ({ received, arrivals }: Case): boolean =>
-  received?.headers.etag?.startsWith('"') === true &&
-  received.stamps.every(({ text }) =>
-    arrivals.some(
-      (one) =>
-        one.whole.stamp === text && one.whole.headers.etag === received.headers.etag && isShareable(one),
-    ),
+/** Whether the origin has called each part of a body shareable, and their validators make them one. */
+function isDeclaredOne(one: Case): boolean {
+  const { received, arrivals } = one;
+  const [first, ...others] = (received?.stamps ?? []).map(({ text }) =>
+    arrivals.findLast((arrival) => arrival.whole.stamp === text && isShareable(arrival)),
   );
+  return !!first && others.every((other) => other && isSameByValidator(one, first, other));
+}
 
 export function corruption(one: Case): string | undefined {
   const { received, request, page } = one;

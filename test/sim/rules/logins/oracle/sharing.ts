@@ -1,4 +1,7 @@
-/** The table of `docs/reference/sharing.md`, as the most that a cache may share. It has no code of the product. */
+/**
+ * The table of `docs/reference/sharing.md`, as the most that a cache may share. It only narrows what `test/sim/exceptions.ts`
+ * excuses, and has no code of the product.
+ */
 
 import type { Headers } from '../../history.ts';
 import { hasOnlyAnalytics, isSafe } from '../../oracle/http.ts';
@@ -6,6 +9,8 @@ import { marksIn, UNKNOWN_LINKS } from '../marks.ts';
 import type { Page } from '../plot.ts';
 import type { Arrival, Request } from '../record.ts';
 
+/** The lifetime of a preset outlasts each plot, s. */
+const PRESET_SECONDS = 600;
 const PERSONAL_HEADERS = ['cookie', 'authorization', 'x-key', 'x-app'];
 
 export const personalHeadersOf = ({ headers }: Request): string[] =>
@@ -39,8 +44,16 @@ function isProhibited(headers: Headers): boolean {
 export function lifetimeMs({ page, whole: { status, headers } }: Pick<Arrival, 'page' | 'whole'>): number {
   if (says(headers, 'no-cache')) return 0;
   const ofRule = status === 200 ? Number.parseInt(page.rule.lifetime ?? '0', 10) : 0;
-  return 1000 * (directiveOf(headers, 's-maxage') ?? directiveOf(headers, 'max-age') ?? ofRule);
+  const ofPreset = page.preset && (status === 200 || status === 404) ? PRESET_SECONDS : 0;
+  return 1000 * (statedSeconds(headers) ?? (ofRule || ofPreset));
 }
+
+export const statedSeconds = (headers: Headers): number | undefined =>
+  directiveOf(headers, 's-maxage') ?? directiveOf(headers, 'max-age');
+
+/** Whether only a preset gives a response its lifetime. */
+export const isGuessed = ({ page, whole }: Arrival): boolean =>
+  page.preset !== undefined && statedSeconds(whole.headers) === undefined;
 
 export const forbidsStale = (headers: Headers): boolean =>
   says(headers, 'no-cache', 'must-revalidate', 'proxy-revalidate');
@@ -70,12 +83,12 @@ export function isStorable(arrival: Arrival): boolean {
   return usableMs > 0 || rule.lifetime === '0s';
 }
 
-const varyOf = ({ headers }: Arrival): string[] => headers.vary?.toLowerCase().split(', ') ?? [];
+export const varyOf = ({ headers }: Arrival): string[] => headers.vary?.toLowerCase().split(', ') ?? [];
 
 /** Only Cache-Control itself can release the response to a token. */
 function invitesSharing({ headers }: Arrival): boolean {
   const general = { 'cache-control': headers['cache-control'] ?? '' };
-  const seconds = directiveOf(general, 's-maxage') ?? directiveOf(general, 'max-age') ?? 0;
+  const seconds = statedSeconds(general) ?? 0;
   return (
     seconds > 0 && says(general, 'public', 's-maxage') && !says(general, 'private', 'no-store', 'no-cache')
   );
@@ -98,7 +111,7 @@ export function isShareable(arrival: Arrival): boolean {
 export function mayServe(arrival: Arrival, reader: Request): boolean {
   const { page, request, whole } = arrival;
   if (request.target !== reader.target || !isSafe(reader) || !isStorable(arrival)) return false;
-  const keyedCookiesOf = (one: Request) => formsOf(page, one)[1]?.cookie;
+  const keyedCookiesOf = (one: Request) => (page.rule.key ? formsOf(page, one)[1]?.cookie : undefined);
   if (keyedCookiesOf(request) !== keyedCookiesOf(reader)) return false;
   const { cookie, ...stripped } = reader.headers;
   const mayStrip = page.rule.stripCookies && whole.status === 200 && !varyOf(arrival).includes('cookie');
@@ -113,8 +126,9 @@ export function mayServe(arrival: Arrival, reader: Request): boolean {
 }
 
 /** Returns the headers of a request as it came, and without the cookies that the operator has declared meaningless. */
-export function formsOf({ rule }: Page, { headers }: Request): Headers[] {
+export function formsOf({ rule, preset }: Page, { headers }: Request): Headers[] {
   const { cookie = '', ...others } = headers;
+  if (preset && hasOnlyAnalytics({ headers })) return [headers, others];
   if (!rule.key) return [headers];
   const kept = cookie.split('; ').filter((pair) => rule.key?.cookies.includes(pair.replace(/=.*/, '')));
   return [headers, kept.length > 0 ? { ...others, cookie: kept.join('; ') } : others];

@@ -1,7 +1,7 @@
 import type { Target } from '../editions.ts';
 import { type Exchange, type Fetch, overlap, revisionsOf } from '../history.ts';
+import { ALWAYS, type Evidence, type Finding, inMib, sum } from '../oracles/evidence.ts';
 import { KIB, MIB } from '../plot.ts';
-import { ALWAYS, type Evidence, type Finding, inMib, sum } from './evidence.ts';
 
 // Cost: origins and peers send no more than clients read, plus the allowances below. A healthy origin sends a PoP each
 // cacheable byte about once.
@@ -63,7 +63,7 @@ const largestSizeOf = (evidence: Evidence, target: Target): number =>
 
 /** Returns how often a URL has become another for the PoPs, or they may have lost it. */
 function changesOf(evidence: Evidence, { path }: Target): number {
-  const events = evidence.during(ALWAYS, ['purge', 'crash']);
+  const events = evidence.during(ALWAYS, ['purge', 'crash', 'partition']);
   return (
     revisionsOf(evidence.history, path).length -
     1 +

@@ -1,6 +1,6 @@
 import { cacheStatusOf, type Exchange, type Fetch, overlap } from '../history.ts';
+import { about, type Evidence, type Finding, inSeconds, sum } from '../oracles/evidence.ts';
 import { MIB, PAGES } from '../plot.ts';
-import { about, type Evidence, type Finding, inSeconds, sum } from './evidence.ts';
 
 // Waiting: a page takes the time of its way and its bytes, however many large files are being sent. It may take longer
 // only by what the manual promises for a crowd of its own network, a short machine, or few connections to the origin.
@@ -23,7 +23,8 @@ export function* judgeWaiting(evidence: Evidence): Generator<Finding> {
     if (visit.file !== PAGES || !ending || ending === 'lost' || end - start <= wayMs(evidence, exchange))
       continue;
     const isExcused =
-      evidence.lacks(exchange, 'memory') || evidence.during(exchange, ['outage', 'crash'], 10_000).length > 0;
+      evidence.lacks(exchange, 'memory') ||
+      evidence.during(exchange, ['outage', 'crash', 'partition'], 10_000).length > 0;
     const boundMs = isExcused ? Number.POSITIVE_INFINITY : boundOf(evidence, exchange);
     if (end - start > boundMs)
       yield about(
