@@ -8,10 +8,9 @@ import { judge as judgeLogins } from './rules/logins/oracle/judge.ts';
 import { simulate as simulateLogins } from './rules/logins/simulation.ts';
 
 async function violationsOf({ world, seed, basic }: RedSeed): Promise<readonly { what: string }[]> {
-  const draw = basic ? 'drawBasicPlot' : 'drawPlot';
   return world === 'crowds'
-    ? judgeCrowds(await simulateCrowds(crowds[draw](seed)))
-    : judgeLogins(await simulateLogins(logins[draw](seed)));
+    ? judgeCrowds(await simulateCrowds((basic ? crowds.drawBasicPlot : crowds.drawPlot)(seed)))
+    : judgeLogins(await simulateLogins((basic ? logins.drawBasicPlot : logins.drawPlot)(seed)));
 }
 
 it.each(RED_SEEDS)('the seed $seed of $world is still red: $cause', async (red) => {

@@ -28,6 +28,24 @@ export const RED_SEEDS: readonly RedSeed[] = [
     what: /^effect: a client gets \d+ for \w+ that it has not caused, at a URL that can be stored$/,
     cause: 'A GET for a storable URL may be repeated, as without its cookies. A quota counts both.',
   },
+  {
+    world: 'logins',
+    seed: 2_000_006,
+    what: /^effect: a one-time picture is used up, by a preset that omits cookies$/,
+    cause: 'A preset requests a picture without cookies, and again with them if it cannot be stored.',
+  },
+  {
+    world: 'logins',
+    seed: 2_000_006,
+    what: /^difference: a preset gives a member without a session what guests get$/,
+    cause: "The origin knows a member by an address, a key or a tracker's cookie, and says so in no header.",
+  },
+  {
+    world: 'logins',
+    seed: 2_000_015,
+    what: /^effect: a client cannot write with the ETag that it has read, compressed by a preset$/,
+    cause: 'A compressed response has a weak ETag, which If-Match does not accept.',
+  },
 ];
 
 export const isListed = (world: RedSeed['world'], what: string): boolean =>

@@ -16,6 +16,7 @@ import { bytesOf, type Extent, type FileStamp, type Piece } from '../../../proto
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { preparePageCache } from '../../platform/page-cache.ts';
 import type { DiskSet } from '../disks/disk-set.ts';
+import type { DiskSpace } from '../disks/space.ts';
 import { checkManifest, FINISHED } from './assembler.ts';
 import { ChunkCipher } from './cipher.ts';
 import { BlobFiles, diskError } from './files.ts';

@@ -18,8 +18,6 @@ export function* judgeDownloads(evidence: Evidence): Generator<Finding> {
   for (const exchange of evidence.history.exchanges) {
     if (exchange.visit.file === PAGES || exchange.bytes === 0 || !isCalm(evidence, exchange)) continue;
     const [ms, boundMs] = [exchange.end - exchange.start, boundOf(evidence, exchange)];
-    if (process.env.RATIO && ms > 0.8 * boundMs)
-      console.log('RATIO', evidence.history.plot.seed, (ms / boundMs).toFixed(2));
     if (ms > boundMs)
       yield about(exchange, 'a download waits too long', `${inSeconds(ms)}, above ${inSeconds(boundMs)}`);
   }

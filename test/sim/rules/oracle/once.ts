@@ -40,7 +40,8 @@ export function* repeatedRequests(
     const all = evidence
       .arrivalsOf(exchange)
       .filter((one) => !evidence.isShadowFill(one) && !isFailureOfParent(one))
-      .filter((one) => (one.response || !isSafe(exchange.request)) && !isAuditByClient(one, evidence));
+      .filter((one) => (one.response || !isSafe(exchange.request)) && !isAuditByClient(one, evidence))
+      .filter((one, at, own) => !isProofOfBare304(one, own.slice(0, at)));
     // The request as it came may follow one attempt without its cookies. Unchanged judges that attempt.
     const isRestored =
       all[1] &&
@@ -59,6 +60,12 @@ export function* repeatedRequests(
     if (!isInParts && !(isPurged && isStorable(first)))
       yield { what: 'the request of a client reached the origin more than once', exchange };
   }
+}
+
+/** A 304 without a validator confirms nothing. A HEAD follows it, and a GET if that shows another file. */
+function isProofOfBare304({ resource }: Arrival, earlier: readonly Arrival[]): boolean {
+  const asked = earlier.findLast(({ request }) => request.method !== 'HEAD');
+  return resource?.comparesDates === true && 'if-modified-since' in (asked?.request.headers ?? {});
 }
 
 /** Whether a range was widened to its whole file, because the last anonymous response to its PoP could be stored. */

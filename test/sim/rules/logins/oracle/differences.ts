@@ -51,10 +51,11 @@ export function difference(one: Case): string | undefined {
   if (page.rule.authorize && received.status < 300 && !wasAuthorized(one))
     return 'leak: a client that the origin refuses gets the page';
   const sources = arrivals.filter((arrival) => shows(one, arrival.whole) && mayServe(arrival, request));
-  if (sources.length === 0)
-    return one.exceptions.excuse(4, { isWritten: isDueToKey(one) })
-      ? undefined
-      : `difference: a client gets a ${received.status} that is not meant for it`;
+  if (sources.length === 0) {
+    if (one.exceptions.excuse(4, { isWritten: isDueToKey(one) })) return undefined;
+    const shown = arrivals.filter(({ whole }) => shows(one, whole));
+    return asGuest(one, shown) ?? `difference: a client gets a ${received.status} that is not meant for it`;
+  }
   if (isNeverRenewed(one)) return 'stale: a slow page is not renewed';
   const confirmation = one.own.find(({ status }) => status === 304);
   if (confirmation && (isRight || isSameByValidator(one, sources.at(-1)!, confirmation))) return undefined;
@@ -98,7 +99,19 @@ function whyNotOwn(one: Case, sources: readonly Arrival[]): string | undefined {
   const wasOwn = (source: Arrival) =>
     !isLink(source) && shows(one, representationOf(recording, page, request, source.at));
   if (sources.some(wasOwn) || sources.some((source) => isForEverybody(one, source))) return undefined;
-  return `difference: a client gets a ${received?.status} that the origin would not give it${page.preset ? ', under a preset' : ''}`;
+  return (
+    asGuest(one, sources) ??
+    `difference: a client gets a ${received?.status} that the origin would not give it`
+  );
+}
+
+/** Tells a member who gets too little from a leak. A session cookie is no such case, because a preset must respect it. */
+function asGuest({ page, direct, visit }: Case, sources: readonly Arrival[]): string | undefined {
+  const hasSession = page.logins.includes('cookie') && visit.person.has.includes('cookie');
+  const isPublic = sources.some(({ whole }) => !whole.member);
+  return page.preset && !hasSession && isPublic && direct.some(({ member }) => member)
+    ? 'difference: a preset gives a member without a session what guests get'
+    : undefined;
 }
 
 function circumstanceOf({ request, own }: Case, sources: readonly Arrival[]): string {

@@ -55,17 +55,20 @@ function spentQuota(one: Case): string | undefined {
 
 /** Who has read the present version may replace it. `compress` is the operator's word that a weak ETag will do. */
 function refusedWrite({ received, copy, recording, page, request, endedAt }: Case): string | undefined {
-  if (received?.status !== 412 || !copy || (page.rule.compress && copy.headers['content-encoding']))
-    return undefined;
+  const isCoded = copy?.headers['content-encoding'] !== undefined;
+  if (received?.status !== 412 || !copy || (page.rule.compress && isCoded)) return undefined;
   const at = recording.arrivals[Number(received.headers[ARRIVAL_ID])]?.at ?? endedAt;
   const { stamp, headers } = representationOf(recording, page, { ...request, method: 'GET' }, at);
   return copy.stamps[0]?.text === stamp && headers.etag?.startsWith('"')
-    ? 'effect: a client cannot write with the ETag that it has read'
+    ? `effect: a client cannot write with the ETag that it has read${isCoded && page.preset ? ', compressed by a preset' : ''}`
     : undefined;
 }
 
-const spentPicture = ({ pictureStatus }: Case): string | undefined =>
-  pictureStatus === 410 ? 'effect: a one-time picture is used up' : undefined;
+function spentPicture({ pictureStatus, page, request, received }: Case): string | undefined {
+  if (pictureStatus !== 410) return undefined;
+  const hasCookie = 'cookie' in request.headers || 'set-cookie' in (received?.headers ?? {});
+  return `effect: a one-time picture is used up${page.preset && hasCookie ? ', by a preset that omits cookies' : ''}`;
+}
 
 /** A balancer that hashes addresses would begin a session at another server than the one that the client's PoP reaches. */
 const detour = (one: Case): string | undefined =>

@@ -37,7 +37,7 @@ export function failure(one: Case): string | undefined {
     return `failure: a request gets ${received?.status ?? 'no response'}${cause}`;
   // A response with a new session names its own picture, so it has other bytes.
   const differs = one.page.hasPicture && one.caused.some(({ headers }) => 'set-cookie' in headers);
-  const isOnlySource = differs || isVersionGone(one) || getsOnlyOwnResponses(one);
+  const isOnlySource = differs || isVersionGone(one) || getsOnlyOwnResponses(one) || hasPersonalSource(one);
   const needsFirstSource = isOnlySource && (deaths.length > 0 || mayReadAlong(one));
   if (!received.isWhole) return needsFirstSource ? undefined : `failure: a download is cut${cause}`;
   // The reader of a stalled body tries one other source. If that has other bytes, it waits, and spares the origin.
@@ -70,6 +70,12 @@ function mayReadAlong(one: Case): boolean {
     (headers.etag?.startsWith('"') ?? headers['last-modified'] !== undefined) ||
     (one.recording.plot.site.preset === 'hls' && one.received?.headers['content-type'] !== 'text/html')
   );
+}
+
+/** A second request of a person could have effects that its client never learns, so such a body ends with its source. */
+function hasPersonalSource(one: Case): boolean {
+  const source = sourceOf(one);
+  return source !== undefined && !isShareable(source) && !isAnonymous(source.request);
 }
 
 /** A response never mixes versions, so it is cut if the origin no longer gives its client the one that it began with. */
