@@ -114,11 +114,11 @@ function addressingOf(site: Site): Period['addressing'] {
   return rules.some(({ clientAddress }) => clientAddress !== true) ? { rules } : undefined;
 }
 
-/** Whether two versions of a site ask the same origins, and tell them the same address. */
-export function asksAlike(a: Site, b: Site): boolean {
-  const wayOf = (site: Site) => JSON.stringify([originHashesOf(site), addressingOf(site), site.ownAddress]);
-  return a === b || wayOf(a) === wayOf(b);
-}
+/** Returns a number that is equal for versions of a site that ask the same origins, and tell them the same address. */
+export const wayOf = (site: Site): number =>
+  hash32(JSON.stringify([originHashesOf(site), addressingOf(site), site.ownAddress]));
+
+export const asksAlike = (a: Site, b: Site): boolean => a === b || wayOf(a) === wayOf(b);
 
 const statesAddress = ({ addressing }: Period, key: ResourceKey): boolean =>
   !addressing || (effectiveRulesOfKey(addressing, key).settings.clientAddress ?? true) === true;

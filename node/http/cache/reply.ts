@@ -1,7 +1,7 @@
 import type { BlobHash } from '../../../protocol/core/ids.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Extent, Piece } from '../../../protocol/core/ports/extents.ts';
-import type { Replica } from '../../../protocol/core/replica.ts';
+import type { FetchTicket, Replica } from '../../../protocol/core/replica.ts';
 import type { SlicedFile } from '../../../protocol/core/slices.ts';
 import type { Body } from '../formats/text.ts';
 import type { OwnResponse } from '../messages/messages.ts';
@@ -29,6 +29,8 @@ export interface Reply {
   readonly personal?: Fields | undefined;
   /** Set if the resource is a sliced file. Until `Slices` has completed the reply, the body is only its head. */
   readonly file?: SlicedFile | undefined;
+  /** That of the fill, while the response is arriving. */
+  readonly ticket?: FetchTicket | undefined;
   /** Set for a completed reply with a `file`; see `SliceReader.stored`. */
   readonly slices?: (range: ByteRange) => AsyncIterable<[index: number, slice: Replica | Uint8Array]>;
   /** The connection that takes over after the head. */

@@ -12,8 +12,10 @@ import type { OriginResponse } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import { codingOf, type Fields, firstOf, withoutFields } from '../semantics/fields.ts';
 import { ADDRESS_FIELD } from '../semantics/request-fields.ts';
+import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { hasStrongValidator } from '../semantics/validators.ts';
 import { keyedNames } from '../semantics/variants.ts';
+import { isOfFormerOrigin } from './origin-fetch.ts';
 import { sharedRequest, unchangedRequest } from './requests.ts';
 
 // The sources from which a client's reply continues (`origins/body-reader.ts`). First the request takes the path of a miss
@@ -104,7 +106,8 @@ export function originAsSource(
   };
 }
 
-function offerOf({ deps }: EdgeContext, { status, fields, body, source }: Reply): BodyOffer<Piece> {
+function offerOf(context: EdgeContext, { status, fields, body, source, ticket }: Reply): BodyOffer<Piece> {
+  const { deps } = context;
   const replica = source.stored?.replica;
   const length = body.size ?? (Number(firstOf(fields, 'content-length')) || undefined);
   const isOwn = body.isPassed || source.isForOnePerson || source.stored?.isParticular;
@@ -116,6 +119,11 @@ function offerOf({ deps }: EdgeContext, { status, fields, body, source }: Reply)
     hash: source.stored?.file ? undefined : replica?.content,
     readers() {
       if (replica && !deps.index.isTrusted(replica)) return undefined;
+      // The file may have been replaced under its validator.
+      const isOvertaken =
+        ticket &&
+        (deps.index.purgedSince(ticket, surrogateKeysOf(fields)) || isOfFormerOrigin(context, ticket));
+      if (isOvertaken) return undefined;
       return isOwn ? 'client' : 'all';
     },
     read: body.isPassed

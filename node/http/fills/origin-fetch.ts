@@ -38,6 +38,10 @@ export function ticketFor(context: EdgeContext, resolved: Resolved): FetchTicket
 export const isBeforeMove = ({ deps }: EdgeContext, { site, name }: Resolved): boolean =>
   !asksAlike(site, deps.site(name) ?? site);
 
+/** Whether a request has gone to an origin that its site has left. */
+export const isOfFormerOrigin = ({ deps }: EdgeContext, ticket: FetchTicket): boolean =>
+  ticket.configHash === FORMER_CONFIG || deps.index.isSetAside(ticket);
+
 export interface Sending
   extends Pick<
     OriginRequest,
@@ -68,15 +72,18 @@ export function fetchDirectly(
 }
 
 async function fetchOnce(
-  { deps, hintedAt }: EdgeContext,
+  context: EdgeContext,
   request: UpstreamRequest,
   fields: Fields,
   how: Sending,
 ): Promise<Fetched> {
+  const { deps, hintedAt } = context;
   const { demand, origin, clock, fetchTimes, cluster } = deps;
   const { resolved, path, requester, headers } = request;
   const { site, effectiveRules } = resolved;
   const [requestedAt, startedAt] = [demand.now(), clock.monotonic()];
+  // The site may have moved while the fill was waiting for its turn.
+  const ticket = isBeforeMove(context, resolved) ? { ...how.ticket, configHash: FORMER_CONFIG } : how.ticket;
   const ruled = underRules(resolved, path, fields.length > 0 ? [...headers, ...fields] : headers);
   try {
     const response = await origin.fetch({
@@ -106,7 +113,7 @@ async function fetchOnce(
     // Report the time without the handshake, or this PoP would pick a parent and never measure a warm connection.
     cluster?.parents?.measured(routeOf(resolved), response.status, response.firstByteMs ?? ms);
     return {
-      ticket: how.ticket,
+      ticket,
       response: noted(request, ruled.path, keyed(deps.index, request, response, how.stored)),
       requestedAt,
       receivedAt: demand.now(),

@@ -266,6 +266,7 @@ export class Outcomes {
       age: leader && !isFromPeer ? undefined : ageOf(streaming, deps.demand.now()),
       receivedAt,
       file,
+      ticket: fill.ticket,
       fallback: async (error) => {
         const failure = error === undefined ? undefined : coded(error);
         if (failure && leader && !isRecoverable(failure)) return failureReply(failure, pop, why);

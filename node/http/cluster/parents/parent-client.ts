@@ -15,6 +15,7 @@ import {
 } from '../../../../protocol/replication/parent-messages.ts';
 import { SOURCES_MAX } from '../../../../protocol/replication/provenance/signature.ts';
 import type { Audience } from '../../../../protocol/sites/audience.ts';
+import { wayOf } from '../../../../protocol/sites/periods.ts';
 import type { SlotClaim } from '../../../platform/fair-queue.ts';
 import { ABANDONED, type Requester } from '../../admission/quotas.ts';
 import type { Resolved } from '../../admission/request.ts';
@@ -212,6 +213,7 @@ export class ParentClient {
     const { formerHashes, settings } = file.effectiveRules;
     // A parent of any release accepts the former hash.
     const configHash = formerHashes[0] ?? file.effectiveRules.configHash;
+    const { key, site } = file;
     const requestedAt = clock.now();
     signal.throwIfAborted();
     const relayed: RelayedSlices = new RelayedSlices({
@@ -226,7 +228,7 @@ export class ParentClient {
       garbled: (pop) => watchdog.countGarbled(pop),
     });
     const arriving: ParentResponse = link.request(
-      { request: { key: file.key, path, configHash, headers, isBackground, stripped, traceparent } },
+      { request: { key, path, configHash, headers, isBackground, stripped, traceparent }, way: wayOf(site) },
       {
         place,
         relayed,

@@ -30,7 +30,7 @@ export interface DownloadOptions {
   readonly isRun: boolean;
   /** Whether the response may stay open after a pause of this length, real ms. */
   mayPause(ms: number): boolean;
-  /** Whether a purge or a write has come after its request. */
+  /** Whether a purge, a write or a move has come after its request. */
   isOutdated(): boolean;
 }
 

@@ -12,20 +12,25 @@ import type { EdgeContext } from '../../cache/context.ts';
 import type { Fields } from '../../semantics/fields.ts';
 import { surrogateKeysOf } from '../../semantics/surrogate-keys.ts';
 import { isOvertakenBy } from '../../semantics/validators.ts';
+import { isBeforeMove, isOfFormerOrigin } from '../origin-fetch.ts';
 
 // Equal validators mean equal bytes, but not across a write, a hard purge or a change of origin. A reader that meets one of
 // them has its first bytes from before, and must get the rest from before too:
 //
-// - After a change of origin or rules, it asks as it did at first, alone.
-// - After a write or a hard purge, it reads the slices that are retained, and the responses that were already open.
-// - If they lack a slice, its reply continues only after a comparison with the bytes sent (`origins/body-reader.ts`).
+// - It joins no fill, and reads only the slices that are retained or set aside, and the responses that were already open.
+// - If they lack a slice after a change of origin or rules, its reply asks the old origin for the rest.
+// - After a write or a hard purge, it continues only after a comparison with the bytes sent (`origins/body-reader.ts`).
 
 /** What a reader has got before its slices. */
 export interface HeadOfReader {
   /** Set if another thread has begun the response at this time, demand ms. */
   readonly begunAt: number | undefined;
-  /** The fields of the head, and its replica if that is stored. */
-  readonly head: { readonly fields: Fields; readonly replica: Replica | undefined };
+  /** The fields of the head, with its replica if that is stored, or the ticket of the fill that brings it. */
+  readonly head: {
+    readonly fields: Fields;
+    readonly replica: Replica | undefined;
+    readonly ticket?: FetchTicket | undefined;
+  };
   /** The purge fence of the head, if that is stored. */
   readonly fence: PurgeFence | undefined;
 }
@@ -39,7 +44,7 @@ export class HeldVersion {
   /** The ticket of a slice, which a soft purge does not touch. */
   readonly #start: FetchTicket;
   readonly #tags: readonly string[];
-  #hasLostHead = false;
+  #hasLostHead: boolean;
 
   constructor(context: EdgeContext, file: SlicedFile, resolved: Resolved, reader: HeadOfReader | undefined) {
     const key = sliceKey({ file, index: 0 });
@@ -48,8 +53,12 @@ export class HeldVersion {
     this.#file = file;
     this.#resolved = resolved;
     this.#reader = reader;
-    this.#start = reader?.begunAt === undefined ? ticket : { ...ticket, requestedAt: reader.begunAt };
+    // The version dates from the request for its head, which a purge or a move may have overtaken.
+    const { ordinal, requestedAt = 0 } = reader?.head.ticket ?? ticket;
+    this.#start = { ...ticket, ordinal, requestedAt: reader?.begunAt ?? requestedAt };
     this.#tags = surrogateKeysOf(reader?.head.fields ?? []);
+    // The request still goes to the old origin, while its head is from the new one.
+    this.#hasLostHead = reader !== undefined && isBeforeMove(context, resolved) && !this.#isSetAside;
   }
 
   /** Learns whether the head that a thread has sent has been purged since, or has got other rules. */
@@ -75,11 +84,17 @@ export class HeldVersion {
     const present = this.#context.deps.site(name) ?? site;
     const hasNewRules =
       present !== site && !fitsConfig(effectiveRulesOfKey(present, key), effectiveRules.configHash);
-    return hasNewRules || this.#isSetAside;
+    return hasNewRules || isBeforeMove(this.#context, this.#resolved) || this.#isSetAside;
   }
 
   get #isSetAside(): boolean {
-    return this.#context.deps.index.isSetAside(this.#start);
+    const { index } = this.#context.deps;
+    const { replica, ticket } = this.#reader?.head ?? {};
+    return (
+      index.isSetAside(this.#start) ||
+      (ticket !== undefined && isOfFormerOrigin(this.#context, ticket)) ||
+      (replica !== undefined && index.isSetAside(replica))
+    );
   }
 
   get isPurged(): boolean {
@@ -119,8 +134,9 @@ export class HeldVersion {
       coversFence(slice.fence, fence) &&
       index.isTrusted(slice) &&
       index.isRetained(slice);
-    const isCurrent = ({ requestedAt }: Replica): boolean =>
-      !this.isPurged || requestedAt < (this.#start.requestedAt ?? 0);
+    // Around a move, a peer's slice is set aside whichever origin has sent it.
+    const isCurrent = ({ requestedAt, provenance }: Replica): boolean =>
+      !(this.isPurged || (provenance && this.#isSetAside)) || requestedAt < (this.#start.requestedAt ?? 0);
     return (await index.load(key16)).find(
       (slice) =>
         (index.validity(slice) === 'gone' ? isRetained(slice) : isCurrent(slice)) &&

@@ -19,6 +19,7 @@ import { STALLED } from '../../origins/body-reader.ts';
 import type { ByteRange } from '../../semantics/ranges.ts';
 import type { FillOutcome, FillRequest } from '../fill.ts';
 import type { Fills } from '../fills.ts';
+import { isOfFormerOrigin } from '../origin-fetch.ts';
 import { PURPOSES } from '../purposes.ts';
 import { StreamingBody } from '../streaming-body.ts';
 import { type AwaitBatch, Batch } from './batches.ts';
@@ -341,7 +342,8 @@ export class SliceReader {
     const resolved = this.#resolve(index);
     let held = await this.#load(resolved);
     const isUsable = (replica?: Replica) => replica && this.#context.deps.index.isTrusted(replica);
-    if (this.version.hasLostOrigin && (!isUsable(held) || attempt > 1)) return this.#cutAlone(index);
+    const isCutOff = this.version.hasLostOrigin || this.version.isFormer;
+    if (isCutOff && (!isUsable(held) || attempt > 1)) return this.#cutAlone(index);
     const isArriving = this.isArriving(rangeOfSlice({ file: this.#file, index }));
     const delay = isUsable(held) || isArriving || isCounted ? undefined : this.#client?.beforeFetch();
     if (delay) held = await delay.then(() => this.#load(resolved));
@@ -349,7 +351,7 @@ export class SliceReader {
     const isLast = attempt === ATTEMPTS_MAX;
     if (held && isUsable(held) && !isLast) return { resolved, content: held, stored: Promise.resolve(held) };
     const { purpose, requester, headers, uncollapsed, parent, list } = this.#request;
-    const isAlone = (isLast && !parent) || this.version.isFormer;
+    const isAlone = isLast && !parent;
     requester.signal?.throwIfAborted();
     const request: FillRequest = {
       ...this.#request,
@@ -378,9 +380,14 @@ export class SliceReader {
     if (this.#client && !PURPOSES[purpose].isBulk) joined.fill.waiters.retain();
     const { fill, leader } = this.#client ? await this.#fills.share(request, joined) : joined;
     const outcome = await fill.outcome;
-    if (this.version.isPurged && !(fill.download && this.#followed.has(fill.download))) {
+    const isOvertaken = this.version.isPurged || this.version.isFormer;
+    if (isOvertaken && !(fill.download && this.#followed.has(fill.download))) {
       if (outcome.kind === 'uncacheable' && leader) outcome.response.body.destroy();
       throw new PresageError('ORIGIN_CHANGED');
+    }
+    if (!isOvertaken && isOfFormerOrigin(this.#context, fill.ticket)) {
+      fill.withdraw();
+      throw new PresageError('CONTENT_MISSING', 'the slice was requested from the former origin');
     }
     if (fill.download) this.#followed.add(fill.download);
     for (const open of this.#followed) if (!open.isOpen) this.#followed.delete(open);
@@ -401,7 +408,7 @@ export class SliceReader {
     return releasing({ resolved, content: await this.#contentOf(outcome, leader), stored: fill.done });
   }
 
-  /** Takes a slice from a response that was open before the purge, without storing it. Throws `ORIGIN_CHANGED`. */
+  /** Takes a slice from a response that was open before the purge or move, without storing it. Throws `ORIGIN_CHANGED`. */
   async #cutAlone(index: number): Promise<OpenSlice> {
     const range = rangeOfSlice({ file: this.#file, index });
     const open = [this.#own, ...this.#followed].find((one) => one?.approaches(range));

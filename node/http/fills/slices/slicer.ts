@@ -432,8 +432,8 @@ function cutSlice(download: Download, range: ByteRange, fill: Fill): Fetched {
   return {
     ...fetched,
     silence: download.silence,
-    // Use the download's purge fence, so that purges since its origin request apply to this slice.
-    ticket: { ...ticket, ordinal: fetched.ticket.ordinal },
+    // Use the download's purge fence, so that purges and moves since its origin request apply to this slice.
+    ticket: { ...ticket, ordinal: fetched.ticket.ordinal, configHash: fetched.ticket.configHash },
     response: asSlice({ ...fetched.response, body, length: range.end - range.start }),
   };
 }
