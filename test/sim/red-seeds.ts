@@ -17,16 +17,16 @@ export const RED_SEEDS: readonly RedSeed[] = [
     world: 'logins',
     seed: 4,
     basic: true,
-    what: /^effect: a client gets \d+ for \w+ that it has not caused, after a parent$/,
+    what: /^effect: a client gets \d+ for \w+ that it has not caused, (after a parent|at a URL that can be stored)$/,
     cause:
-      'An origin may refuse only the parent, so a refused GET is repeated directly. A quota counts both.',
+      'A GET may be repeated, as after a refusal at the parent or without its cookies. A quota counts both.',
   },
   {
     world: 'logins',
-    seed: 0,
+    seed: 290_050,
     basic: true,
-    what: /^effect: a client gets \d+ for \w+ that it has not caused, at a URL that can be stored$/,
-    cause: 'A GET for a storable URL may be repeated, as without its cookies. A quota counts both.',
+    what: /^effect: a request for the rest of a body renews a session too late for its client$/,
+    cause: "The rest of a body is requested with its client's cookies, when the head has left.",
   },
   {
     world: 'logins',

@@ -28,14 +28,14 @@ export interface CrowdsRun {
 /** Plays one plot per seed. Prints the violations and what the seeds have reached, and returns how many have failed. */
 export async function runCrowds({ seeds, from, pops, basic, only, stories }: CrowdsRun): Promise<number> {
   const print = (line: string) => process.stdout.write(`${line}\n`);
-  const reached = new Map(Object.keys(MARKS).map((mark) => [mark, 0]));
+  const reached = new Map(Object.keys(MARKS).map((mark) => [mark, [] as number[]]));
   const verdicts = new Verdicts('crowds');
   let requests = 0;
   for (let seed = from; seed < from + seeds; seed += 1) {
     const history = await simulate((basic ? drawBasicPlot : drawPlot)(seed, pops));
     const violations = judge(history, verdicts.exceptions).filter(({ what }) => only.test(what));
     requests += history.exchanges.length;
-    for (const mark of marksOf(history)) reached.set(mark, (reached.get(mark) ?? 0) + 1);
+    for (const mark of marksOf(history)) reached.get(mark)?.push(seed);
     for (const violation of verdicts.add(seed, violations, stories)) {
       const again = `npm run sim -- --world crowds --seeds 1 --from ${seed}${pops ? ` --pops ${pops}` : ''}${basic ? ' --basic' : ''}`;
       print(`${await shortStoryOf(history, violation)}  again: ${again}\n`);
@@ -44,7 +44,10 @@ export async function runCrowds({ seeds, from, pops, basic, only, stories }: Cro
     if (done % PROGRESS_SEEDS === 0 && done < seeds)
       process.stderr.write(`${done} of ${seeds}, ${verdicts.failed} failed\n`);
   }
-  print(`seeds that have reached: ${[...reached].map(([mark, count]) => `${mark} ${count}`).join(', ')}`);
+  const marks = [...reached].map(
+    ([mark, all]) => `${mark} ${all.length}${all[0] ? ` (first ${all[0]})` : ''}`,
+  );
+  print(`seeds that have reached: ${marks.join(', ')}`);
   print(`${requests} requests, ${process.uptime().toFixed(0)} s\n${verdicts}`);
   return verdicts.failed;
 }

@@ -63,7 +63,7 @@ const largestSizeOf = (evidence: Evidence, target: Target): number =>
 
 /** Returns how often a URL has become another for the PoPs, or they may have lost it. */
 function changesOf(evidence: Evidence, { path }: Target): number {
-  const events = evidence.during(ALWAYS, ['purge', 'crash', 'partition']);
+  const events = evidence.during(ALWAYS, ['purge', 'crash', 'partition', 'move']);
   return (
     revisionsOf(evidence.history, path).length -
     1 +
@@ -230,8 +230,10 @@ function bytesAfterWhole(fetches: readonly Fetch[], exchanges: readonly Exchange
 function fromPeersAtMost(evidence: Evidence, target: Target, pop: number): number {
   const exchanges = evidence.exchangesOf(target).filter(({ visit }) => visit.pop === pop);
   const size = largestSizeOf(evidence, target);
-  const attempts =
-    1 + changesOf(evidence, target) + evidence.fetchesOf(target).filter(({ fault }) => fault).length;
+  // What a bad relay has sent is fetched again from another PoP.
+  const failures =
+    evidence.fetchesOf(target).filter(({ fault }) => fault).length + (evidence.setup.badRelay ? 1 : 0);
+  const attempts = 1 + changesOf(evidence, target) + failures;
   const needed = sum(exchanges, (exchange) => neededFor(evidence, exchange, PARENT_WINDOW_BYTES));
   // A PoP that cannot reach the origin may pull an expired copy, and then gets all of the file again from its parent.
   const mayPull = evidence.setup.ownRequests !== 'off' || pop === evidence.setup.cutOff;

@@ -49,7 +49,16 @@ function whyMixed(evidence: Evidence, exchange: Exchange): string | undefined {
   ];
   if (older.owner !== newer.owner || older.isMirrored !== newer.isMirrored)
     return 'a body mixes the bytes of two owners';
-  const joinedAt = progress.find(([, bytes]) => bytes > runs[0]!.bytes)?.[0] ?? end;
+  const readAt = progress.find(([, bytes]) => bytes > runs[0]!.bytes)?.[0] ?? end;
+  // Trust ends between two responses of the origin. A client may read the second one much later.
+  const joint = exchange.offset + runs[0]!.bytes;
+  const second = evidence
+    .fetchesOf(exchange)
+    .find(
+      ({ edition, offset, bytes }) =>
+        edition?.name === newer.name && offset <= joint && joint < offset + bytes,
+    );
+  const joinedAt = Math.min(readAt, second?.start ?? readAt);
   const cause = endOfTrust(evidence, exchange, older.revision, joinedAt);
   const isExcused = evidence.exceptions.excuse(2, {
     hasEqualStrongValidators: hasSameValidator(exchange.file, older.revision, newer.revision),
@@ -126,6 +135,12 @@ function mayJoin(
   const { file, path, start } = first;
   const period = { start, end: last.end };
   const lifetimeMs = evidence.lifetimeMsOf(file) ?? 0;
+  // An audit that finds a change purges the URL.
+  const isAudited =
+    Boolean(evidence.setup.audit) &&
+    evidence
+      .fetchesOf(first)
+      .some((fetch) => fetch.isBackground && fetch.edition?.revision === newer && overlap(fetch, period));
   return evidence.exceptions.excuse(8, {
     isPlayer: file.extension === 'mp4',
     hasExpiredMeanwhile: evidence
@@ -138,7 +153,8 @@ function mayJoin(
           ROUNDING_MS,
         ),
       ),
-    isPurgedMeanwhile: evidence.during(period, ['purge', 'write']).some((event) => event.path === path),
+    isPurgedMeanwhile:
+      isAudited || evidence.during(period, ['purge', 'write']).some((event) => event.path === path),
     sinceChangeMs: start - newer.at,
   });
 }

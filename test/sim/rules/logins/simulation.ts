@@ -28,6 +28,8 @@ export async function simulate(plot: Plot): Promise<Recording> {
   const clock = new VirtualClock();
   const { accessKeys, ...written } = readSite(siteTableOf(plot, 'http://origin.test'));
   const site = { ...written, secret: Uint8Array.from(hash('sha256', hostOf(plot), 'buffer')) };
+  // A preset may watch a feed before the plot begins.
+  let caches: Caches | undefined;
   const origin: VirtualServer = new VirtualServer(
     clock,
     (sent) => {
@@ -38,7 +40,7 @@ export async function simulate(plot: Plot): Promise<Recording> {
         headers: applicationHeaders(sent),
         body: body.length > 0 ? String(body) : undefined,
       };
-      return served(application.reply(request, pop, caches.now()), clock);
+      return served(application.reply(request, pop, caches?.now() ?? 0), clock);
     },
     { delayMs: (pop) => ORIGIN_MS + (plot.hasOcean && pop > 0 ? OCEAN_MS.origin : 0) },
   );
@@ -52,7 +54,7 @@ export async function simulate(plot: Plot): Promise<Recording> {
     origin,
   });
   await startAll(pops, clock);
-  const caches = cachesOf(hostOf(plot), pops, clock);
+  caches = cachesOf(hostOf(plot), pops, clock);
   let hasEnded = false;
   void play(recording, caches).finally(() => {
     hasEnded = true;

@@ -12,12 +12,16 @@ export const effect = (one: Case): string | undefined =>
     ? undefined
     : (lostSession(one) ?? spentQuota(one) ?? refusedWrite(one) ?? spentPicture(one) ?? detour(one));
 
-function lostSession({ caused, received, page }: Case): string | undefined {
+function lostSession({ caused, received, page, recording }: Case): string | undefined {
   const changes = caused.filter(changesSession);
   if (changes.length === 0) return undefined;
   const lines = received?.headers['set-cookie']?.split(/, ?/) ?? [];
-  return changes.some(({ headers }) => lines.includes(headers['set-cookie'] ?? ''))
-    ? undefined
+  if (changes.some(({ headers }) => lines.includes(headers['set-cookie'] ?? ''))) return undefined;
+  const head = recording.arrivals[Number(received?.headers[ARRIVAL_ID])];
+  const isForRest = ({ id, request }: Arrival) =>
+    head && id > head.id && (request.headers.range !== undefined || head.fault === 'cut');
+  return changes.every(isForRest)
+    ? 'effect: a request for the rest of a body renews a session too late for its client'
     : `effect: a client does not get its new session${page.rule.authorize ? ' under authorize' : ''}`;
 }
 
