@@ -94,6 +94,8 @@ export interface PolicyOutcome {
   /** First requests for a resource at a PoP that were misses, and those for which a replica was stored. */
   readonly coldMisses: number;
   readonly coldMissesAvoided: number;
+  /** Requests that reach the origin, with revalidations and refreshes. One response brings several slices. */
+  readonly originRequests: number;
   readonly originBytes: number;
   readonly peerBytes: number;
   /** Bytes that were replicated ahead of demand, and those that no client requested before their eviction. */
@@ -241,7 +243,11 @@ export class Replay {
   refresh(pop: number, resource: number, at: number, until: number): void {
     const cache = this.#caches[pop]!;
     if (!cache.has(resource) || cache.expiresAt(resource) > until) return;
-    cache.expect(resource, cache.readyAt(resource), at + (this.options.lifetimeS ?? 0));
+    // The parent revalidates once for all PoPs.
+    const holders = this.#caches.filter((other) => other.has(resource));
+    const latest = Math.max(...holders.map((other) => other.expiresAt(resource)));
+    if (latest <= until) this.totals.originRequests += 1;
+    cache.expect(resource, cache.readyAt(resource), latest > until ? latest : at + (this.options.lifetimeS ?? 0));
   }
 
   run(progress: (share: number) => void = () => undefined): PolicyOutcome {
@@ -377,7 +383,7 @@ export class Replay {
     this.#caches[pop]!.expect(resource, at + ms / 1000, expiresAt);
     if (isFromCache) this.totals.peerBytes += size;
     if (asksOrigin) {
-      this.totals.originRequests += 1;
+      if (need.via === undefined) this.totals.originRequests += 1;
       this.totals.originBytes += size;
       this.#originBusyUntil[resource] = at + ms / 1000;
     }
@@ -394,6 +400,7 @@ export class Replay {
       byteHitRatio: ratio(totals.hitBytes, totals.bytes),
       coldMisses: totals.coldMisses,
       coldMissesAvoided: totals.coldMissesAvoided,
+      originRequests: totals.originRequests,
       originBytes: totals.originBytes,
       peerBytes: totals.peerBytes,
       prefetchedBytes: totals.copiedBytes,
