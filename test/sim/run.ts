@@ -2,6 +2,7 @@ import { parseArgs } from 'node:util';
 import { readFaults, runClusters } from './cluster/run.ts';
 import { runConsensus } from './consensus/run.ts';
 import { runCrowds } from './crowds/run.ts';
+import { runHabits } from './habits/run.ts';
 import { runOperations } from './operations/run.ts';
 import { runLogins } from './rules/logins/run.ts';
 import { runRules } from './rules/run.ts';
@@ -20,11 +21,14 @@ Simulates one cluster per seed on virtual time. Prints each failed seed with a c
                  steering for DNS under overload and partial failures,
                  rules for the harm that a cluster could do to a site, logins for the same with a drawn origin,
                  crowds for clients that overlap on files while origins break and machines run short,
+                 habits for four weeks of daily and weekly peaks,
                  or operations for machines that come and go
   --kinds LIST   Comma-separated kinds of resources in the world rules (default: drawn from the seed)
   --basic        Draw no presets, folders or other twists in the worlds rules, logins and crowds
   --only REGEX   Count only the matching violations in the worlds logins and crowds
   --stories N    Number of violations whose shortest history those worlds print (default: 3)
+  --shipped      Use the shipped epochs and a clock at normal speed in the world habits
+  --blind        Switch forecasts off there
   --workers N    Number of processes (default: one per core)
   --verbose      Print a line of JSON per seed, and the logs of failed seeds
 `;
@@ -41,6 +45,8 @@ const { values } = parseArgs({
     only: { type: 'string', default: '' },
     stories: { type: 'string', default: '3' },
     world: { type: 'string', default: 'cluster' },
+    shipped: { type: 'boolean', default: false },
+    blind: { type: 'boolean', default: false },
     workers: { type: 'string' },
     verbose: { type: 'boolean', default: false },
     help: { type: 'boolean', default: false },
@@ -71,7 +77,14 @@ const options = {
 };
 if (values.world === 'agreement') process.exitCode = runConsensus(options) > 0 ? 1 : 0;
 else if (values.world === 'operations') process.exitCode = (await runOperations(options)) > 0 ? 1 : 0;
-else if (values.world === 'steering') process.exitCode = (await runSteering(options)) > 0 ? 1 : 0;
+else if (values.world === 'habits') {
+  const failed = await runHabits({
+    ...options,
+    hasShippedEpochs: values.shipped,
+    hasForecasts: !values.blind,
+  });
+  process.exitCode = failed > 0 ? 1 : 0;
+} else if (values.world === 'steering') process.exitCode = (await runSteering(options)) > 0 ? 1 : 0;
 else if (values.world === 'logins' || values.world === 'crowds') {
   const stories = values.stories === '0' ? 0 : number('stories', values.stories);
   const run = values.world === 'logins' ? runLogins : runCrowds;
@@ -95,4 +108,4 @@ else if (values.world === 'logins' || values.world === 'crowds') {
     workers: optional('workers'),
   });
   process.exitCode = failed > 0 ? 1 : 0;
-} else fail('--world must be cluster, agreement, rules, logins, crowds, operations or steering');
+} else fail('--world must be cluster, agreement, rules, logins, crowds, habits, operations or steering');

@@ -1,4 +1,5 @@
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { canonicalPrefix } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
 import { SHIPPED } from '../../support/shipped.ts';
@@ -108,7 +109,7 @@ export async function startAll(pops: readonly SimulatedPop[], clock: VirtualCloc
 export async function purgeAt(
   { running }: SimulatedPop,
   host: string,
-  what: { readonly path: string } | { readonly tag: string },
+  what: { readonly path: string } | { readonly url: string } | { readonly tag: string },
   isSoft: boolean,
 ): Promise<void> {
   const site = running?.sites.ofHost(host);
@@ -118,7 +119,9 @@ export async function purgeAt(
     site.id,
     'tag' in what
       ? { kind: 'tag', tag: what.tag }
-      : { kind: 'prefix', prefix: canonicalPrefix(host, what.path, keyingOf(site)) },
+      : 'url' in what
+        ? { kind: 'url', key: (host + what.url) as ResourceKey }
+        : { kind: 'prefix', prefix: canonicalPrefix(host, what.path, keyingOf(site)) },
     isSoft,
   );
   const request = { kind: purges.name, bodies, wait: true, waitMs: PURGE_MS };
