@@ -5,6 +5,7 @@ import type { Key16, PopId } from '../../protocol/core/ids.ts';
 import type { Table, TableWrite } from '../../protocol/core/ports/database.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
+import type { NameArchive } from '../services/names/name-archive.ts';
 
 const SIGNALS_KEY = 'signals';
 const WINDOWS_KEY = 'windows';
@@ -20,7 +21,9 @@ export interface DemandTables {
   readonly accuracy: Table<AccuracyTally>;
 }
 
-type DemandArchiveDeps = DemandTables & Pick<World, 'log' | 'metrics'>;
+interface DemandArchiveDeps extends DemandTables, Pick<World, 'log' | 'metrics'> {
+  readonly names: Pick<NameArchive, 'keep' | 'forget'>;
+}
 
 /** Stores the planner's state, with one row per resource and per accuracy tally. */
 export class DemandArchive {
@@ -62,7 +65,7 @@ export class DemandArchive {
   }
 
   async #write(planner: PlannerHandle): Promise<void> {
-    const { history, learned, accuracy, log, metrics } = this.#deps;
+    const { history, learned, accuracy, names, log, metrics } = this.#deps;
     try {
       // Count the rows first, or the loop might never end, because summaries keep changing rows meanwhile.
       for (let left = await planner.changedRowCount(); left > 0;) {
@@ -72,6 +75,9 @@ export class DemandArchive {
         left -= rows.length;
       }
       const changes = await planner.changes();
+      // Do not wait for names, which may have to come from peers.
+      void names.keep(changes.requested);
+      void names.forget(changes.gone);
       await history.batch(writesOf([], changes.gone));
       await accuracy.batch(writesOf(changes.accuracy.rows, changes.accuracy.gone));
       await learned.put(WINDOWS_KEY, changes.windows);

@@ -20,6 +20,8 @@ export type ReplicationResult =
   | 'not-storable'
   | 'failed';
 
+export type Unreplicated = Exclude<ReplicationResult, 'mirrored'>;
+
 /** Resolves when `bytes` more may be received. */
 export type ReplicationPace = (bytes: number) => Promise<void>;
 export type Fetch = (pace: ReplicationPace) => Promise<Replica | ReplicationResult>;
@@ -41,8 +43,8 @@ export interface ReplicationQueueDeps
     pace: ReplicationPace,
     request: ReplicationRequest,
   ): Promise<Replica | 'left-to-client' | undefined>;
-  /** Called once for each request that was added; without a replica if nothing was replicated. */
-  finished(request: ReplicationRequest, replica: Replica | undefined): void;
+  /** Called once for each request that was added; without an outcome if it was not tried. */
+  finished(request: ReplicationRequest, outcome: Replica | Unreplicated | undefined): void;
 }
 
 /** Maximum concurrent replications: enough to hide round trips, few enough to leave the event loop to clients. */
@@ -172,7 +174,7 @@ export class ReplicationQueue {
     const outcome = typeof copied === 'string' ? copied : 'mirrored';
     this.#results.set(key16, outcome);
     metrics.count('mirror_outcomes_total', { outcome, source });
-    finished(request, typeof copied === 'string' ? undefined : copied);
+    finished(request, copied === 'mirrored' ? undefined : copied);
     if (outcome === 'mirrored' || outcome === 'left-to-client') return outcome;
     this.#failedAt.set(key16, clock.monotonic());
     events.emit('mirror-failed', { key16, outcome, source });
@@ -186,6 +188,8 @@ export class ReplicationQueue {
     const name: Name | undefined = request.part ?? request.file ?? (await nameOf(key16));
     if (!name) return 'name-unknown';
     const source = sourceOf(request);
+    const { fileBytes } = this.#bandwidth;
+    if (fileBytes > 0) await pace(fileBytes);
     const replica = await fetch(key16, name, source, pace, request);
     if (typeof replica !== 'object') return replica ?? 'not-storable';
     return replica.source === source ? replica : 'left-to-client';

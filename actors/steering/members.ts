@@ -2,6 +2,7 @@ import type { Position } from '../../protocol/cluster/charter/positions.ts';
 import type { Certificate } from '../../protocol/cluster/membership/certificate.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { Budgets } from '../../protocol/placement/targets.ts';
 import { type HealthVerdict, Hysteresis, judgeHealth } from '../../protocol/routing/health.ts';
 import { ASSUMED_CAPACITY } from '../../protocol/routing/load-meter.ts';
 import type { LoadReport, RoutingReport } from '../../protocol/routing/report.ts';
@@ -22,6 +23,8 @@ export interface RoutedMembersDeps {
   isAvoided(pop: PopId): boolean;
   /** Whether the release of a PoP can follow the cluster. If not, it gets no clients, not even as the last resort. */
   follows(pop: PopId): boolean;
+  /** Whether the DNS of all PoPs considers budgets. That of 0.8.0 does not, and all must send a site to the same PoP. */
+  ranksByBudgets(): boolean;
   /** Looks up where a PoP with these addresses is. */
   locate(addresses: readonly string[]): Position | undefined;
 }
@@ -34,6 +37,8 @@ export interface RoutedMember {
   /** The last report. */
   report?: RoutingReport | undefined;
   load?: LoadReport;
+  /** From its last summary. */
+  budgets?: Budgets;
   /** Until when both are current. */
   validUntil: number;
   /** When it last reported a request of a client. */
@@ -129,9 +134,13 @@ export class RoutedMembers {
         };
       });
     this.verdicts = judgeHealth(live);
+    const hasBudgets = this.#deps.ranksByBudgets();
     return [...this.all]
       .filter(([id]) => id === self.pop || follows(id))
-      .map(([, member]) => this.#routed(member, prober));
+      .map(([, member]) => ({
+        ...this.#routed(member, prober),
+        budgets: hasBudgets ? member.budgets : undefined,
+      }));
   }
 
   #routed({ certificate, connection, report, load }: RoutedMember, prober: Prober | undefined): RoutingPop {

@@ -5,9 +5,9 @@ import { familyOf, type Listing } from '../../protocol/demand/publication.ts';
 import type { NewFile } from '../../protocol/placement/families.ts';
 import { STORED_KEY_MAX } from '../../protocol/sites/key.ts';
 import { createNewFiles } from '../forecasts/new-files.ts';
+import { learnName } from '../services/names/name-finder.ts';
 import type { PopParts } from './parts.ts';
 import type { ActorReferences } from './references.ts';
-import { learnName } from './replication.ts';
 
 /** Connects the actor for new files to the other parts of its PoP. */
 export function newFilesOf({ replicator }: ActorReferences, parts: PopParts, { demand }: World) {

@@ -31,6 +31,7 @@ import type { WritePurgerDeps } from '../invalidation/write-purger.ts';
 import type { OriginReply, WarmingSources } from '../replication/warming/warming.ts';
 import type { RenewerDeps } from '../services/certificates/renewer.ts';
 import type { WatcherPort } from '../services/indexes/watcher.ts';
+import type { NameArchive } from '../services/names/name-archive.ts';
 import type { PreloadsDeps } from '../services/preload/parts.ts';
 import type { ReplicaStore } from '../services/storage/replicas.ts';
 import type { PopAddresses } from '../steering/members.ts';
@@ -44,7 +45,7 @@ export interface PopParts {
   readonly charter: CharterSource;
   readonly network: PopNetwork;
   readonly storage: PopStorage;
-  readonly resources: { readonly sites: Sites; readonly names: Names };
+  readonly resources: { readonly sites: Sites; readonly names: Names; readonly archive: NameArchive };
   readonly location: Location;
   readonly planning: Planning;
   readonly replication: ReplicationPort;

@@ -41,6 +41,7 @@ export function superviseStorage(
       roster: () => network.known(),
       purged: (applied) => {
         purged(applied);
+        void resources.archive.purged(applied);
         catalogue.notify({ type: 'purged', purges: applied });
         releases.notify({ type: 'purged', purges: applied });
         warmer.notify({ type: 'purged', purges: applied });

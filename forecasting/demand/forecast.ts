@@ -1,5 +1,6 @@
 import { countQuantile } from '../series/count-quantile.ts';
 import type { CurveMemo } from './curves.ts';
+import { withHabit } from './habits.ts';
 import {
   count,
   type DemandForecast,
@@ -23,9 +24,12 @@ import { shortTermForecast, UNPROVEN } from './short-term.ts';
 // similar series until it has a history of its own.
 //
 // - Seasonal models need enough hours and enough requests; see `seasonal.ts`.
+// - No model may forget a habit; see `habits.ts`.
 // - A burst must exceed the forecast both by a ratio and by standard deviations. The ratio alone would react to noise
 //   in quiet series, and the deviations alone to small changes in busy ones.
 
+/** The past that the models read, ms. More would take longer, and gain next to nothing. */
+const MODELLED_MS = 14 * 86_400_000;
 const MILLI = 1000;
 const MILLI_MAX = 0x7fff_ffff;
 /**
@@ -48,7 +52,9 @@ export function forecastDemand(
   memo?: CurveMemo,
 ): DemandForecast {
   const horizon =
-    history.rate === undefined ? modelled(history, request, memo) : steady(history.rate, request);
+    history.rate === undefined
+      ? withHabit(modelled(history, request, memo), history.hour, request)
+      : steady(history.rate, request);
   const { next, mean, relativeVariance } = horizon;
   const upper = countQuantile(mean, mean + relativeVariance * mean * mean, request.level);
   return {
@@ -61,7 +67,8 @@ export function forecastDemand(
   };
 }
 
-function modelled(history: DemandHistory, request: DemandRequest, memo?: CurveMemo): HorizonForecast {
+function modelled(whole: DemandHistory, request: DemandRequest, memo?: CurveMemo): HorizonForecast {
+  const history = { ...whole, hour: trimmed(whole.hour, endOf(whole.hour) - MODELLED_MS) };
   const first = history.first ?? firstRequest(history);
   const seasonal = seasonalForecast(history.id, trimmed(history.hour, first), request, memo);
   const short = (burst = false): HorizonForecast => shortTermForecast(history, request, first, burst, memo);

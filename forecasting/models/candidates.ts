@@ -19,7 +19,6 @@ const discount = 0.998;
 export const EPOCH_MODELS: readonly Model[] = [
   seasonalArima,
   profile({ name: 'profile-recent', discount: 0.5, recent: 6 }),
-  logarithmic(ridgeAutoregression({ name: 'ridge-wide', lags: wideLags, ridge: 1e-3, discount })),
   logarithmic(ridgeAutoregression({ name: 'ridge-day', lags: dayLags, ridge: 3e-4, discount })),
   logarithmic(analogue),
   logarithmic(shortestSeason(theta)),
@@ -28,6 +27,7 @@ export const EPOCH_MODELS: readonly Model[] = [
 /** For series with seasons, if accuracy matters more than time. */
 export const SEASONAL_MODELS: readonly Model[] = [
   ...EPOCH_MODELS,
+  logarithmic(ridgeAutoregression({ name: 'ridge-wide', lags: wideLags, ridge: 1e-3, discount })),
   seasonalNaive('seasonal-naive', 0),
   seasonalNaive('seasonal-naive-long', 1),
   profile({ name: 'profile', discount: 0.7, recent: 24 }),

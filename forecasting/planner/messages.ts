@@ -2,6 +2,7 @@ import type { VectorRegion } from '../../protocol/consensus/decision/demand-vect
 import type { ConsensusStatus, DecidedResource } from '../../protocol/consensus/decision/participant.ts';
 import type { Key16, PopId, RegionId } from '../../protocol/core/ids.ts';
 import type { Flow, FlowShares } from '../../protocol/demand/flows.ts';
+import type { RequestedSeries } from '../../protocol/demand/history.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
 import type { Forecast } from '../../protocol/placement/replica-utility.ts';
 import type { Exclusion, Targets } from '../../protocol/placement/targets.ts';
@@ -88,6 +89,7 @@ export interface SavedState {
 /** Changes since the last call, for the database, without the rows of the history. */
 export interface Changes {
   readonly gone: readonly Key16[];
+  readonly requested: readonly RequestedSeries[];
   readonly windows: readonly [PopId, number, number][];
   readonly accuracy: AccuracyChanges;
   readonly signals: unknown;

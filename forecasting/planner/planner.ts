@@ -161,6 +161,7 @@ export class Planner {
   changes(): Changes {
     return {
       gone: [...this.#history.takeEvicted(), ...this.#totals.history.takeEvicted()],
+      requested: this.#history.takeRequested().filter(({ key16 }) => !isFamily(key16)),
       windows: this.#history.windows(),
       accuracy: this.#accuracy.takeChanged(),
       signals: this.#signals.snapshot(),

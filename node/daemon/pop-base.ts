@@ -1,3 +1,4 @@
+import type { NameArchive } from '../../actors/services/names/name-archive.ts';
 import type { ObservationBuffer } from '../../actors/summaries/observer.ts';
 import type { WaitLedger } from '../../protocol/admin/advice/ledger.ts';
 import type { Geography } from '../../protocol/cluster/charter/geography.ts';
@@ -27,6 +28,7 @@ export interface PopBase extends Estimates {
   readonly sites: Sites;
   readonly geography: Geography;
   readonly names: Names;
+  readonly nameArchive: NameArchive;
   readonly store: Store;
   readonly gossip: Gossip;
   readonly streams: Streams;

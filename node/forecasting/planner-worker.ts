@@ -1,9 +1,6 @@
-import { parentPort, workerData } from 'node:worker_threads';
-import * as Comlink from 'comlink';
-import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
+import { workerData } from 'node:worker_threads';
 import { Planner, type PlannerOptions } from '../../forecasting/planner/planner.ts';
+import { exposeThread } from '../platform/threads.ts';
 
-if (parentPort !== null) {
-  const yieldTurn = () => new Promise<void>((resolve) => setImmediate(resolve));
-  Comlink.expose(new Planner(workerData as PlannerOptions, { yieldTurn }), nodeEndpoint(parentPort));
-}
+const yieldTurn = () => new Promise<void>((resolve) => setImmediate(resolve));
+exposeThread(() => new Planner(workerData as PlannerOptions, { yieldTurn }));

@@ -1,7 +1,5 @@
 import { setPriority } from 'node:os';
 import { parentPort } from 'node:worker_threads';
-import * as Comlink from 'comlink';
-import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
 import { count } from '../../forecasting/demand/history.ts';
 import { freshNetwork } from '../../forecasting/models/recurrent.ts';
 import {
@@ -11,6 +9,7 @@ import {
   trainNetwork,
 } from '../../forecasting/training/trainer.ts';
 import { seededRandom } from '../../protocol/core/ports/random.ts';
+import { exposeThread } from '../platform/threads.ts';
 
 const LEAST_PRIORITY = 19;
 /** Maximum number of series that the evaluation forecasts: some seconds of one core. */
@@ -28,5 +27,5 @@ const worker: TrainingWorker = {
 if (parentPort !== null) {
   // Only Linux has priorities per thread; elsewhere this would slow down the whole process.
   if (process.platform === 'linux') setPriority(0, LEAST_PRIORITY);
-  Comlink.expose(worker, nodeEndpoint(parentPort));
+  exposeThread(() => worker);
 }

@@ -1,15 +1,36 @@
 import { extname } from 'node:path';
 import { setFlagsFromString } from 'node:v8';
-import { type Transferable, Worker } from 'node:worker_threads';
+import { parentPort, type Transferable, Worker } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
-import { PresageError } from '../../protocol/core/errors.ts';
+import { type ErrorCode, PresageError } from '../../protocol/core/errors.ts';
 import type { Remote, Thread } from '../../protocol/core/ports/threads.ts';
 
 /** Space for new objects. By default, V8 lets it grow to 128 MB of resident memory in every busy thread. */
 const YOUNG_MB = 24;
 /** Least size of each half of it. It cannot grow while that of the main thread is at its limit: see `tuneHeaps`. */
 const SEMI_SPACE_MB = 4;
+
+// Comlink passes on only the message of an error. Both threads must load this module, so that it keeps its code.
+const thrown = Comlink.transferHandlers.get('throw')!;
+Comlink.transferHandlers.set('throw', {
+  canHandle: thrown.canHandle,
+  serialize(wrapped: { value: unknown }) {
+    const { value } = wrapped;
+    return value instanceof PresageError
+      ? [{ code: value.code, message: value.message }, []]
+      : thrown.serialize(wrapped);
+  },
+  deserialize(sent: { code?: ErrorCode; message?: string }) {
+    if (sent.code) throw new PresageError(sent.code, sent.message);
+    return thrown.deserialize(sent);
+  },
+});
+
+/** The other end of `startThread`. Does nothing in the main thread. */
+export function exposeThread(create: () => object): void {
+  if (parentPort) Comlink.expose(create(), nodeEndpoint(parentPort));
+}
 
 export interface ThreadOptions {
   /** Maximum heap size, MiB. */

@@ -25,6 +25,9 @@ export const DEPTH_MAX = 15;
  */
 export const depthOf = (index: number | undefined): number =>
   index === undefined ? 0 : Math.min(DEPTH_MAX, 33 - Math.clz32(index));
+/** Returns the bytes of a file up to the end of a depth. The greatest has no end. */
+export const bytesToDepth = (depth: number): number =>
+  depth === 0 ? 0 : SLICE_BYTES * 2 ** (depth < DEPTH_MAX ? depth - 1 : 20);
 /** Whether a depth lies after the start. */
 export const isRestDepth = (depth: number): boolean => depth >= depthOf(START_SLICES);
 

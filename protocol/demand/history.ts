@@ -1,5 +1,6 @@
 import { isInFuture } from '../core/clock-steps.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../core/ids.ts';
+import { bytesToDepth, isSizeOfHead } from '../core/slices.ts';
 import { DiurnalProfile, hourOf } from './diurnal-profile.ts';
 import { type Counts, RING_BYTES, type RingName, Rings } from './rings.ts';
 import { type ClientBits, clientsOf, follows, type Summary } from './summary.ts';
@@ -28,8 +29,8 @@ const RESOURCE_RING_MIN = 4;
 const REGION_RING_MIN = 24;
 /** Version of the row format on disk. */
 const FORMAT_VERSION = 2;
-/** Half-life of the recent count, ms. */
-const RECENT_MS = 3 * 3_600_000;
+/** Half-life of the recent count, by which all limits rank, ms. A shorter one would be lowest just before a weekly peak. */
+const RECENT_MS = 7 * 24 * 3_600_000;
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
 /** Maximum number of evicted resources whose records wait to be deleted. */
@@ -58,7 +59,7 @@ export interface RegionDemand {
   /** End of the first and of the last window with a request, demand time in ms. */
   first: number;
   last: number;
-  /** Number of requests at time `last`, with a half-life of 3 hours. */
+  /** Number of requests at time `last`, with a half-life of a week. */
   recent: number;
   /** Slot in the rings; -1 for none. */
   slot: number;
@@ -80,6 +81,7 @@ export interface PopDemand {
 export interface ResourceDemand {
   readonly key16: Key16;
   site: SiteId;
+  /** For a sliced file, the bytes from its start that clients have read, rounded up. */
   size: number;
   /** `kind` is the class of content, and `group` a hash of the directory; see `SummaryResource`. */
   kind: number;
@@ -96,6 +98,13 @@ export interface ResourceDemand {
   regions: readonly RegionDemand[];
   /** PoPs with the most recent requests, at most `POPS_MAX`. */
   pops: readonly PopDemand[];
+}
+
+/** A resource with a time series that has had requests. */
+export interface RequestedSeries extends Pick<ResourceDemand, 'key16' | 'site'> {
+  /** Start of the last window with a request. */
+  readonly since: number;
+  readonly pops: readonly PopId[];
 }
 
 /** A record for the database. */
@@ -117,6 +126,7 @@ export class History {
   readonly #profile = new DiurnalProfile();
   readonly #changed = new Set<ResourceDemand>();
   #evicted = new Set<Key16>();
+  readonly #requestedSince = new Map<ResourceDemand, number>();
 
   constructor(bytes = HISTORY_BYTES) {
     this.rings = new Rings(Math.floor((bytes * RING_SHARE) / RING_BYTES));
@@ -153,9 +163,13 @@ export class History {
   /** Adds requests of any time. */
   count(summary: Pick<Summary, 'pop' | 'from' | 'to' | 'resources'>): void {
     for (const row of summary.resources) {
+      const { size, depth = 0 } = row;
+      // A slice names a version, which may be gone by the next peak. Its file stands for it, with the depth.
+      if (depth > 0 && !isSizeOfHead(size)) continue;
       const resource = this.#resource(row.key16, summary.to);
       resource.site = row.site;
-      if (row.size > 0) resource.size = row.size;
+      if (isSizeOfHead(size)) resource.size = Math.max(resource.size, size, bytesToDepth(depth));
+      else if (size > 0) resource.size = size;
       if (row.kind !== 0) resource.kind = row.kind;
       if (row.group !== 0) resource.group = row.group;
       resource.low = (resource.low | row.clients[0]) >>> 0;
@@ -169,6 +183,7 @@ export class History {
       this.#bump(resource, all, summary, RESOURCE_RING_MIN);
       this.#addPop(resource, summary, all);
       this.#changed.add(resource);
+      if (resource.regions.some(({ slot }) => slot >= 0)) this.#requestedSince.set(resource, summary.from);
     }
   }
 
@@ -227,6 +242,18 @@ export class History {
     const evicted = [...this.#evicted];
     this.#evicted = new Set();
     return evicted;
+  }
+
+  /** Returns the resources with a series that have had requests since the last call. */
+  takeRequested(): RequestedSeries[] {
+    const requested = [...this.#requestedSince].map(([{ key16, site, pops }, since]) => ({
+      key16,
+      site,
+      since,
+      pops: pops.map(({ pop }) => pop),
+    }));
+    this.#requestedSince.clear();
+    return requested;
   }
 
   /** The newest window of each PoP. Must be stored with the rows. */
@@ -375,6 +402,7 @@ export class History {
       for (const region of resource.regions) if (region.slot >= 0) this.rings.close(region.slot);
       this.#resources.delete(resource.key16);
       this.#changed.delete(resource);
+      this.#requestedSince.delete(resource);
       if (this.#evicted.size < EVICTED_MAX) this.#evicted.add(resource.key16);
       const { regions, pops } = resource;
       this.#recordBytes -= RESOURCE_BYTES + regions.length * REGION_BYTES + pops.length * POP_BYTES;
@@ -419,7 +447,14 @@ export class History {
       Object.assign(demand, { total, first, last, recent });
       demand.slot = open(saved);
       if (demand.slot < 0) continue;
-      this.#profile.replay(region, this.rings.read(demand.slot, 'hour', demand.last + HOUR_MS));
+      const hours = this.rings.read(demand.slot, 'hour', demand.last + HOUR_MS);
+      this.#profile.replay(region, hours);
+      // Up to 0.8.0, the stored count had a half-life of three hours. Each request of the last week counts at least half.
+      demand.recent = Math.max(
+        demand.recent,
+        hours.values.slice(-7 * 24).reduce((sum, one) => sum + one / 2, 0),
+      );
+      resource.recent = Math.max(resource.recent, recentAt(demand, resource.last));
     }
     for (const one of pops.slice(0, POPS_MAX)) {
       const [pop, ...numbers] = one as [PopId, ...unknown[]];

@@ -1,8 +1,8 @@
-/** Resolutions of a series: minutes for an hour, ten minutes for a day, hours for two weeks. `offset`: first cell. */
+/** Resolutions of a series: minutes for an hour, ten minutes for a day, hours for three weeks. `offset`: first cell. */
 const RINGS = {
   minute: { stepMs: 60_000, length: 60, offset: 0 },
   ten: { stepMs: 600_000, length: 144, offset: 60 },
-  hour: { stepMs: 3_600_000, length: 336, offset: 204 },
+  hour: { stepMs: 3_600_000, length: 505, offset: 204 },
 } as const;
 export type RingName = keyof typeof RINGS;
 /** How far back a series reaches, ms. */
@@ -16,7 +16,9 @@ export interface Counts {
   readonly values: number[];
 }
 
-const CELLS = 60 + 144 + 336;
+const CELLS = RINGS.hour.offset + RINGS.hour.length;
+/** On disk, so many hours form a ring, as they always have. Earlier ones follow it, by their age. */
+const SAVED_RING_HOURS = 336;
 /** Number of slots that are allocated together, so that an empty history takes little memory. */
 const CHUNK_SLOTS = 512;
 /** Largest size of one series, bytes. */
@@ -61,7 +63,7 @@ class Chunk {
 }
 
 /**
- * Request counts of many series at three resolutions. A series is a slot of 540 counters of up to 32 bits in three ring
+ * Request counts of many series at three resolutions. A series is a slot of 709 counters of up to 32 bits in three ring
  * buffers, addressed by its number. Buckets are aligned to Unix time.
  */
 export class Rings {
@@ -168,7 +170,7 @@ export class Rings {
     const saved = [chunk.head(slot)];
     for (let cell = 0; cell < CELLS; cell += 1) {
       const count = chunk.get(slot, cell);
-      if (count > 0) saved.push(cell, count);
+      if (count > 0) saved.push(savedCellOf(cell, chunk.head(slot)), count);
     }
     return saved;
   }
@@ -179,11 +181,30 @@ export class Rings {
     chunk.setHead(slot, head);
     for (const [i, cell] of pairs.entries()) {
       const count = pairs[i + 1];
-      if (i % 2 === 0 && count !== undefined && cell >= 0 && cell < CELLS) chunk.set(slot, cell, count);
+      if (i % 2 === 0 && count !== undefined && cell >= 0 && cell < CELLS)
+        chunk.set(slot, loadedCellOf(cell, head), count);
     }
   }
 
   #chunk(slot: number): Chunk {
     return this.#chunks[Math.floor(slot / CHUNK_SLOTS)]!;
   }
+}
+
+const modulo = (value: number, length: number): number => ((value % length) + length) % length;
+
+function savedCellOf(cell: number, head: number): number {
+  const { stepMs, length, offset } = RINGS.hour;
+  if (cell < offset) return cell;
+  const newest = Math.floor(head / stepMs);
+  const age = modulo(newest - (cell - offset), length);
+  return offset + (age < SAVED_RING_HOURS ? modulo(newest - age, SAVED_RING_HOURS) : age);
+}
+
+function loadedCellOf(saved: number, head: number): number {
+  const { stepMs, length, offset } = RINGS.hour;
+  if (saved < offset) return saved;
+  const [newest, place] = [Math.floor(head / stepMs), saved - offset];
+  const age = place < SAVED_RING_HOURS ? modulo(newest - place, SAVED_RING_HOURS) : place;
+  return offset + modulo(newest - age, length);
 }

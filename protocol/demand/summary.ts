@@ -63,7 +63,7 @@ export interface SummaryResource {
   readonly size: number;
   /** Class of content, an index in `KINDS`. */
   readonly kind: number;
-  /** Set for a slice; see `depthOf`. */
+  /** Set for a slice, and for the head of a file as far as clients have read it; see `depthOf`. */
   readonly depth?: number;
   /** 16-bit hash of the path's directory, which shows neighbors without revealing names; 0 for none. */
   readonly group: number;

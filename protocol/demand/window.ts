@@ -1,6 +1,7 @@
 import { BoundedMap } from '../core/bounded-map.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../core/ids.ts';
 import { getOrCreate } from '../core/maps.ts';
+import { isSizeOfHead } from '../core/slices.ts';
 import { SpaceSaving } from './space-saving.ts';
 import { type Capacities, clientBit, type Summary, type SummaryResource } from './summary.ts';
 import { Visits } from './visits.ts';
@@ -41,6 +42,8 @@ export interface Observation {
   readonly kind?: number;
   /** See `depthOf`; 0 by default. */
   readonly depth?: number;
+  /** For a slice, the key of its file. */
+  readonly file?: Key16 | undefined;
   /** See `groupOfKey`; 0 if unknown. */
   readonly group?: number;
   /** Number of equal requests that this stands for; 1 by default. */
@@ -75,6 +78,8 @@ export class DemandWindow {
     low: 0,
     high: 0,
   }));
+  /** The greatest depth that clients have read of each sliced file. */
+  readonly #depths = new BoundedMap<Key16, number>(PAIRS_MAX);
   readonly #visits = new Visits<Key16>();
   /** Number of visits that requested one resource after another, by the keys of both. */
   readonly #coRequested = new Map<string, number>();
@@ -119,6 +124,7 @@ export class DemandWindow {
     data.site = seen.site;
     if (seen.kind !== undefined) data.kind = seen.kind;
     data.depth = seen.depth ?? 0;
+    if (seen.file && data.depth > (this.#depths.get(seen.file) ?? 0)) this.#depths.set(seen.file, data.depth);
     if (seen.group !== undefined) data.group = seen.group;
     const [low, high] = clientBit(seen.clientPrefix);
     data.low = (data.low | low) >>> 0;
@@ -143,6 +149,7 @@ export class DemandWindow {
       if (certain <= 0) continue;
       const key16 = key.slice(0, 32) as Key16;
       const resource = getOrCreate(byKey, key16, () => ({ ...data, count: 0, regions: [] }));
+      if (isSizeOfHead(data.size)) resource.depth = this.#depths.get(key16) ?? 0;
       resource.count += certain;
       resource.size = Math.max(resource.size, data.size);
       resource.low = (resource.low | data.low) >>> 0;
@@ -179,6 +186,8 @@ export class DemandWindow {
       coRequested: this.#takeCoRequests(index),
     };
     this.#pairs.clear();
+    // A download counts when it ends, which may be some windows after its first slices.
+    for (const key16 of byKey.keys()) this.#depths.delete(key16);
     this.#from = summary.to;
     this.#sequence += 1;
     this.#requests = 0;

@@ -166,6 +166,10 @@ export class EvictionUtility {
     const perByte = this.#utility.utility(resource, now / 1000);
     if (perByte === Number.POSITIVE_INFINITY) return perByte;
     const share = 2 ** (Math.min(0, receivedAt - now) / INHERITED_HALF_LIFE_MS) / (index + 1);
-    return share * perByte * Math.min(1, (this.#tracked.sizes[resource] ?? 0) / SLICE_BYTES);
+    const isAwaited = index * SLICE_BYTES < (this.#tracked.extents.get(resource) ?? 0);
+    return Math.max(
+      share * perByte * Math.min(1, (this.#tracked.sizes[resource] ?? 0) / SLICE_BYTES),
+      isAwaited ? this.#utility.anticipatedPerByte(resource) : 0,
+    );
   }
 }

@@ -1,7 +1,8 @@
+import { BoundedMap } from '../core/bounded-map.ts';
 import type { Key16, PopId, ResourceKey, SiteId } from '../core/ids.ts';
 import { hash32 } from '../core/math/rendezvous.ts';
 import type { Replica } from '../core/replica.ts';
-import { fileOfHead, sliceOf } from '../core/slices.ts';
+import { fileOfHead, isSizeOfHead, sliceOf } from '../core/slices.ts';
 import type { Scheme } from '../demand/announcement.ts';
 import { isFamily } from '../demand/publication.ts';
 import type { Summary } from '../demand/summary.ts';
@@ -11,6 +12,7 @@ import { type AvoidedMiss, avoidedMiss, type FirstUse } from './avoided-miss.ts'
 import { EvictionUtility } from './eviction-utility.ts';
 import { accountOf, Families, type FamilyScope, type NewFile } from './families.ts';
 import { FetchTimes } from './fetch-times.ts';
+import type { Obstacle } from './forecast-credit.ts';
 import type { FileUse } from './location-messages.ts';
 import { type FetchSource, fetchMs, sourceOfMiss } from './miss-cost.ts';
 import { RATES, type RateSums, weightsOf } from './rate-weights.ts';
@@ -42,6 +44,7 @@ import { restoreSnapshot, takeSnapshot, type UtilitySnapshot } from './utility-s
 
 /** Summaries carry the sums of `RateWeights` as integers, in thousandths. */
 const MILLI = 1000;
+const HEADS_MAX = 16_384;
 
 /** A request to replicate a resource to this PoP. */
 export interface ReplicationRequest {
@@ -86,6 +89,8 @@ export interface UtilityExplanation {
     readonly peerMs: number | undefined;
     readonly source: FetchSource['kind'];
   };
+  /** Why the resource is not in place, although the forecast expects requests here. */
+  readonly obstacle: Obstacle | undefined;
   /** Undefined if the replica was stored for a client's request. */
   readonly copy: ReplicationExplanation | undefined;
 }
@@ -164,7 +169,9 @@ export class ReplicaUtility {
   readonly families = new Families();
   /** Called for each replica that has been stored or revalidated. */
   onStored: (replica: Replica) => void = () => undefined;
-  /** Called when the forecast begins to expect requests for a stored resource, which may have expired since its last one. */
+  /** Called when a sliced file for which the forecast expects requests has got a new version. */
+  onNewVersion: (key16: Key16) => void = () => undefined;
+  /** Called now and then while the forecast expects requests for a stored resource, which may have expired since its last one. */
   onAnticipated: (key16: Key16) => void = () => undefined;
   readonly #self: PopId;
   readonly #tracked: TrackedResources;
@@ -172,6 +179,8 @@ export class ReplicaUtility {
   readonly #utility: Utility;
   readonly #reported = new Set<number>();
   readonly #sums = new Map<PopId, RateSums>();
+  /** The content of the heads that were stored last, for the files with an extent. */
+  readonly #heads = new BoundedMap<Key16, string>(HEADS_MAX);
   #announced = new Map<Key16, AnnouncedFile>();
   #forecast: { readonly forecasts: readonly Forecast[]; readonly horizonMs: number } | undefined;
 
@@ -291,11 +300,11 @@ export class ReplicaUtility {
       summary.tail.requests,
     );
     this.#tracked.cluster.sightings.add(
-      resources.map(({ kind, depth = 0, clients }, i) => ({
+      resources.map(({ kind, size, depth = 0, clients }, i) => ({
         resource: numbers[i] ?? 0,
         requests: counts[i] ?? 0,
         kind,
-        depth,
+        depth: isSizeOfHead(size) ? 0 : depth,
         clients,
       })),
       now,
@@ -339,14 +348,29 @@ export class ReplicaUtility {
     this.#forecast = { forecasts, horizonMs };
     const rates = forecasts
       .filter(({ key16 }) => !isFamily(key16))
-      .map(({ key16, site, size, rate }) => [this.#tracked.use(key16, size, site), rate] as const);
+      .map(({ key16, site, size, rate }) => [this.#tracked.useForecast(key16, size, site), rate] as const);
     for (const resource of this.#utility.setForecasts(rates, horizonMs / 1000, now / 1000)) {
       const key16 = this.#numbers.keyOf(resource);
       if (key16 !== undefined && this.#tracked.stored.has(key16)) this.onAnticipated(key16);
     }
     this.families.expect(forecasts.filter(({ key16 }) => isFamily(key16)));
     const resources = rates.map(([resource]) => resource);
+    const targeted = new Set(this.#targeted(resources));
+    for (const resource of resources)
+      if (!targeted.has(resource) && !this.#tracked.isStored(resource))
+        this.#utility.forecastCredit.blocked(resource, 'not-a-target');
     return [...this.published('all', now), ...this.#replicateForDemand(resources, now / 1000)];
+  }
+
+  /** Returns the request for the slices of a new version, if the forecast justifies it. */
+  complete(key16: Key16, now: number): ReplicationRequest[] {
+    const resource = this.#numbers.find(key16);
+    return resource === undefined ? [] : this.#replicateForDemand([resource], now / 1000);
+  }
+
+  /** The forecasts that have ended without their file in place, by the reason. */
+  get unmet(): ReadonlyMap<Obstacle, number> {
+    return this.#utility.forecastCredit.unmet;
   }
 
   /** Estimates the demand for the new files in `families`. Returns those to replicate now. */
@@ -432,8 +456,10 @@ export class ReplicaUtility {
     const resource = this.#numbers.find(key16);
     if (resource === undefined) return false;
     const periodS = periodMs / 1000;
-    const isAnticipated = this.#utility.isAnticipatedWithin(resource, periodS);
-    return isAnticipated || this.#tracked.lastRequests.recursWithin(resource, periodS, now / 1000);
+    return (
+      this.#utility.isWorthRefreshing(resource, periodS, now / 1000) ||
+      this.#tracked.lastRequests.recursWithin(resource, periodS, now / 1000)
+    );
   }
 
   /** Returns what to prefetch because content that a client has received, or is expected to, refers to `part`. */
@@ -493,6 +519,13 @@ export class ReplicaUtility {
     return sourceOfMiss(peer, this.#tracked.originOf(site), size).firstByteMs;
   }
 
+  /** Whether a replication of this kind has something to fetch for a stored resource. */
+  isUnfinished(key16: Key16, kind: ReplicationKind): boolean {
+    return kind === 'forecast'
+      ? this.#tracked.isUnready(key16)
+      : kind === 'announcement' && this.isPartial(key16);
+  }
+
   /** See `TrackedResources.isPartial`. */
   isPartial(key16: Key16): boolean {
     return this.#tracked.isPartial(key16);
@@ -504,7 +537,9 @@ export class ReplicaUtility {
    */
   extentOf({ key16, kind, part, file, size }: ReplicationRequest): number {
     const ofStart = kind === 'announcement' && this.#announced.get(key16)?.bytes;
-    if (ofStart) return Math.min(ofStart, this.extentMax);
+    const ofForecast = kind === 'forecast' && this.#tracked.extents.get(this.#numbers.find(key16) ?? -1);
+    const bytes = ofStart || ofForecast;
+    if (bytes) return Math.min(bytes, this.extentMax);
     return kind === 'announcement' || part || file ? this.extentMax : size;
   }
 
@@ -520,13 +555,24 @@ export class ReplicaUtility {
     if (resource === undefined) return;
     this.#tracked.sizes[resource] = Math.max(this.#tracked.sizes[resource] ?? 0, size);
     this.#utility.arrived(resource, now / 1000, copiedBytes);
+    this.#placed(resource);
   }
 
-  /** Records that a replication failed. */
-  notReplicated(key16: Key16): void {
+  /** Records that a replication has stored nothing new. */
+  notReplicated(key16: Key16, why?: Obstacle | 'left-to-client'): void {
     this.#tracked.ordered.delete(key16);
     const resource = this.#numbers.find(key16);
-    if (resource !== undefined) this.#utility.copies.cancelled(resource);
+    if (resource === undefined) return;
+    this.#utility.copies.cancelled(resource);
+    if (why === 'left-to-client') this.#placed(resource);
+    else if (why) this.#utility.forecastCredit.blocked(resource, why);
+  }
+
+  /** The eviction of a slice does not reach the claim of its file, so that has had its turn once it is in place. */
+  #placed(resource: number): void {
+    const { forecastCredit } = this.#utility;
+    forecastCredit.blocked(resource, undefined);
+    if (this.#tracked.extents.has(resource)) forecastCredit.spent(resource);
   }
 
   /** Returns the state to keep across restarts. See `takeSnapshot`. */
@@ -566,6 +612,7 @@ export class ReplicaUtility {
       },
       utility: this.#utility.savedPerByte(resource, now / 1000),
       lastEvicted: this.eviction.lastEvicted,
+      obstacle: this.#utility.forecastCredit.obstacleOf(resource),
       copy: copy.refusal === 'stored' ? undefined : copy,
     };
   }
@@ -580,6 +627,11 @@ export class ReplicaUtility {
     if (status < 300 && !sliceOf(key)) this.sizeGuesses.record(key, fileOfHead(replica)?.size ?? size);
     this.eviction.stored(replica, now);
     this.onStored(replica);
+    const resource = this.#numbers.find(key16) ?? -1;
+    if (!this.#tracked.extents.has(resource) || this.#heads.get(key16) === replica.content) return;
+    this.#heads.set(key16, replica.content);
+    this.#utility.forecastCredit.spent(resource, false);
+    this.onNewVersion(key16);
   }
 
   /** Returns the resources of the sites for which this PoP is a target. */

@@ -1,7 +1,6 @@
 import { type Charter, distanceMs, siteAllows } from '../cluster/charter/charter.ts';
 import type { PopId, RegionId, SiteId } from '../core/ids.ts';
 import { getOrCreate } from '../core/maps.ts';
-import { quotient } from '../core/math/integers.ts';
 import { hash32, rendezvousWeight } from '../core/math/rendezvous.ts';
 import type { AgreedCapacities } from '../demand/summary.ts';
 
@@ -9,10 +8,8 @@ import type { AgreedCapacities } from '../demand/summary.ts';
 const REACH_MS = 250;
 /** Load at which a PoP takes no more demand. */
 const LOAD_FULL = 15;
-/** Load up to which a PoP is as good as an idle one. */
-const LOAD_FREE = 7;
-/** Penalty for each halving of a PoP's budget below the median, ms. */
-const SHORTAGE_MS = 5;
+/** A PoP is passed over if an equally near one has more than this many times its storage or bandwidth. */
+const SHORTAGE = 4;
 /** Maximum number of targets per region and site. Further PoPs would hardly ever be needed. */
 const TARGETS_MAX = 16;
 
@@ -51,87 +48,70 @@ export function exclusionOf(
   return distanceMs(charter, region, name, home) > REACH_MS ? 'too-far' : undefined;
 }
 
+/** What a PoP may spend on replicas. Free space does not count: it shrinks as content arrives, so sites would move about. */
+export type Budgets = Pick<AgreedCapacities, 'storageBudgetMiB' | 'fillKiBps'>;
+
 /**
- * Finds the targets for each pair of site and region, in the order of `pairs`. The best PoP is near, idle, and not
- * short of bandwidth and storage. Sites are spread over equally good PoPs by a rendezvous hash.
+ * Orders equally near PoPs for a site, for DNS and the plan alike. A rendezvous hash spreads the sites over them, so that each
+ * stays with one, and caches stay warm. Those that are short of storage or bandwidth come last.
+ */
+export function orderEquals<Pop extends { readonly id: PopId; readonly budgets?: Budgets | undefined }>(
+  equals: readonly Pop[],
+  site: SiteId,
+): Pop[] {
+  const isShortOf = (budget: keyof Budgets) => {
+    const most = Math.max(...equals.map(({ budgets }) => budgets?.[budget] ?? 0));
+    return ({ budgets }: Pop) => SHORTAGE * (budgets?.[budget] ?? most) < most;
+  };
+  const [lacksStorage, lacksBandwidth] = [isShortOf('storageBudgetMiB'), isShortOf('fillKiBps')];
+  const seed = hash32(site);
+  return equals
+    .map((pop) => ({
+      pop,
+      isShort: lacksStorage(pop) || lacksBandwidth(pop),
+      weight: rendezvousWeight(seed, hash32(pop.id)),
+    }))
+    .sort(
+      (a, b) =>
+        Number(a.isShort) - Number(b.isShort) || b.weight - a.weight || (a.pop.id < b.pop.id ? -1 : 1),
+    )
+    .map(({ pop }) => pop);
+}
+
+/**
+ * Finds the targets for each pair of site and region, in the order of `pairs`, the nearest first.
  *
  * Every PoP must get the same result, so this function reads nothing that was not agreed on, computes in integers, and
- * does not depend on the order of `pops`. The hash of a plan covers the result, so all releases must rank alike.
+ * does not depend on the order of `pops`.
  */
 export function targetsOf(
   pairs: readonly SiteRegion[],
   pops: readonly TargetPop[],
   charter: Charter,
 ): Targets[] {
-  const shortages = shortagesOf(pops);
   const allowed = new Map(charter.sites.map(({ id, allow }) => [id, allow.join(' ')]));
   const ranks = new Map<string, readonly Rank[]>();
-  return pairs.map((pair) => {
+  return pairs.map(({ site, region }) => {
     // Most sites allow the same PoPs, so the order is found once for each region and list of allowed PoPs.
-    const key = `${pair.region} ${allowed.get(pair.site)}`;
-    const known = getOrCreate(ranks, key, () => ranksOf(pair, pops, shortages, charter));
-    const site = hash32(pair.site);
-    return { site: pair.site, region: pair.region, pops: firstOf(known, site) };
+    const known = getOrCreate(ranks, `${region} ${allowed.get(site)}`, () =>
+      ranksOf({ site, region }, pops, charter),
+    );
+    const targets: PopId[] = [];
+    for (const rank of known)
+      if (targets.length < TARGETS_MAX) targets.push(...orderEquals(rank, site).map(({ id }) => id));
+    return { site, region, pops: targets.slice(0, TARGETS_MAX) };
   });
 }
 
-/** Equally good PoPs. */
-type Rank = readonly { readonly id: PopId; readonly hash: number }[];
+/** Equally near PoPs. */
+type Rank = readonly { readonly id: PopId; readonly budgets: Budgets }[];
 
-/** The PoPs for a pair, the best first: by distance, load and shortage together, ms. */
-function ranksOf(
-  pair: SiteRegion,
-  pops: readonly TargetPop[],
-  shortages: ReadonlyMap<PopId, number>,
-  charter: Charter,
-): Rank[] {
-  const ranks = new Map<number, { id: PopId; hash: number }[]>();
-  for (const pop of pops) {
-    if (exclusionOf(pop, pair, charter) !== undefined) continue;
-    const { id, name, region, capacities } = pop;
-    const distance = Math.trunc(distanceMs(charter, pair.region, name, region));
-    const busy = capacities.load > LOAD_FREE ? 1 << (capacities.load - LOAD_FREE - 1) : 0;
-    const cost = distance + busy + (shortages.get(id) ?? 0);
-    const rank = getOrCreate(ranks, cost, () => []);
-    rank.push({ id, hash: hash32(id) });
-  }
-  return [...ranks].sort(([a], [b]) => a - b).map(([, rank]) => rank);
-}
-
-function firstOf(ranks: readonly Rank[], site: number): PopId[] {
-  const pops: PopId[] = [];
-  for (const rank of ranks) {
-    if (pops.length >= TARGETS_MAX) break;
-    pops.push(...spread(rank, site));
-  }
-  return pops.slice(0, TARGETS_MAX);
-}
-
-/** Orders equally good PoPs by a rendezvous hash of site and PoP. */
-function spread(rank: Rank, site: number): PopId[] {
-  return rank
-    .map(({ id, hash }) => ({ id, weight: rendezvousWeight(site, hash) }))
-    .sort((a, b) => b.weight - a.weight || (a.id < b.id ? -1 : 1))
-    .map(({ id }) => id);
-}
-
-/**
- * Returns each PoP's penalty for small budgets, ms. It ignores free space, which shrinks as content arrives and would
- * make the targets oscillate.
- */
-function shortagesOf(pops: readonly TargetPop[]): Map<PopId, number> {
-  const budgets = [
-    (pop: TargetPop) => pop.capacities.storageBudgetMiB,
-    (pop: TargetPop) => pop.capacities.fillKiBps,
-  ];
-  const medians = budgets.map((budget) => pops.map(budget).sort((a, b) => a - b)[pops.length >> 1] ?? 0);
-  return new Map(
-    pops.map((pop) => {
-      const halvings = budgets.map((budget, i) => {
-        const ratio = quotient(medians[i] ?? 0, Math.max(1, budget(pop)));
-        return 31 - Math.clz32(Math.max(1, ratio));
-      });
-      return [pop.id, SHORTAGE_MS * halvings.reduce((sum, one) => sum + one, 0)];
-    }),
+function ranksOf(pair: SiteRegion, pops: readonly TargetPop[], charter: Charter): Rank[] {
+  const ranks = Map.groupBy(
+    pops.filter((pop) => exclusionOf(pop, pair, charter) === undefined),
+    ({ name, region }) => Math.trunc(distanceMs(charter, pair.region, name, region)),
   );
+  return [...ranks]
+    .sort(([a], [b]) => a - b)
+    .map(([, rank]) => rank.map(({ id, capacities }) => ({ id, budgets: capacities })));
 }

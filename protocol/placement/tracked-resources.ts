@@ -1,6 +1,8 @@
 import type { Key16, PopId, SiteId } from '../core/ids.ts';
 import { hash32 } from '../core/math/rendezvous.ts';
+import { sizeClassOf } from '../core/math/size-class.ts';
 import { type EntrySummary, tagOf } from '../core/ports/entries.ts';
+import { isSizeOfHead, STORED_HEAD_BYTES, WHOLE_BYTES_MAX } from '../core/slices.ts';
 import { ClusterDemand } from './cluster-demand.ts';
 import type { FetchTimes } from './fetch-times.ts';
 import { LastRequests } from './last-requests.ts';
@@ -15,6 +17,8 @@ export interface StoredReplicas {
   has(key16: Key16): boolean;
   /** Whether the head of a file is stored, but not all slices of its first `bytes`. */
   lacksSlices?(key16: Key16, bytes: number): boolean;
+  /** Whether a soft purge has made the resource stale. */
+  isStale?(key16: Key16): boolean;
   random(): EntrySummary | undefined;
 }
 
@@ -41,6 +45,8 @@ export interface SitePolicy {
 export class TrackedResources {
   readonly numbers: ResourceNumbers;
   readonly sizes: Float64Array;
+  /** For sliced files with a forecast, the bytes from their start that clients read. */
+  readonly extents = new Map<number, number>();
   /** Time at which each replica was stored; 0 if unknown. */
   readonly storedAt: Float64Array;
   /** The client network of each resource that was requested here only once; 0 for the others. */
@@ -79,6 +85,7 @@ export class TrackedResources {
       this.lastRequests.clear(resource);
       this.utility.forget(resource);
       this.sizes[resource] = 0;
+      this.extents.delete(resource);
       this.storedAt[resource] = 0;
       this.soleClients[resource] = 0;
       this.sites[resource] = undefined;
@@ -93,6 +100,11 @@ export class TrackedResources {
           const key16 = this.numbers.keyOf(resource);
           return key16 !== undefined && this.isPartial(key16);
         },
+        isUnready: (resource) => {
+          const key16 = this.numbers.keyOf(resource);
+          return key16 !== undefined && !this.ordered.has(key16) && this.isUnready(key16);
+        },
+        extentOf: (resource) => this.extents.get(resource) ?? 0,
         sizeOf: (resource) => this.sizes[resource] ?? 0,
         nearestPeer: (resource) => this.nearestPeer(resource),
         isKeptElsewhere: (resource) => this.hasOtherOwner(resource),
@@ -122,6 +134,24 @@ export class TrackedResources {
   /** Whether the resource is a sliced file that replication could complete. */
   isPartial(key16: Key16): boolean {
     return this.stored.lacksSlices?.(key16, REPLICA_SHARE_MAX * this.stored.budgetBytes) ?? false;
+  }
+
+  /** See `Surroundings.isUnready`. */
+  isUnready(key16: Key16): boolean {
+    const { stored } = this;
+    const extent = this.extents.get(this.numbers.find(key16) ?? -1) ?? 0;
+    const bytes = Math.min(extent, REPLICA_SHARE_MAX * stored.budgetBytes);
+    return stored.isStale?.(key16) || (bytes > 0 && stored.lacksSlices?.(key16, bytes)) || false;
+  }
+
+  /** Like `use`, with the size in a forecast. That of a sliced file is its extent, and must not count for its head. */
+  useForecast(key16: Key16, size: number, site: SiteId): number {
+    const resource = this.use(key16, 0, site);
+    const known = this.sizes[resource] ?? 0;
+    const isSliced = isSizeOfHead(known) || (known === 0 && size > WHOLE_BYTES_MAX);
+    if (isSliced && sizeClassOf(size) > sizeClassOf(STORED_HEAD_BYTES)) this.extents.set(resource, size);
+    else this.extents.delete(resource);
+    return this.use(key16, isSliced ? STORED_HEAD_BYTES : size);
   }
 
   hasOtherOwner(resource: number): boolean {

@@ -4,7 +4,7 @@ import { VISIT_S, Visits } from '../demand/visits.ts';
 import type { ClusterDemand } from './cluster-demand.ts';
 import { countAt, DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
 import { type Borrowed, FRESH_S } from './families.ts';
-import { ForecastCredit } from './forecast-credit.ts';
+import { ForecastCredit, type Obstacle, OPEN_HORIZONS } from './forecast-credit.ts';
 import { costMs, type FetchSource, fetchMs, isNear, priceOf, sourceOfMiss } from './miss-cost.ts';
 import { RATES, RateWeights } from './rate-weights.ts';
 import {
@@ -27,8 +27,9 @@ import { PurgeHistory, WARM_AHEAD_S, WARM_SHARE } from './warming.ts';
 //
 // Two files have the same size and demand. A peer 5 ms away stores the first, while only an origin 200 ms away has the
 // second. The first is evicted first, because its miss is cheap. The expected requests combine the counts of this PoP,
-// those of the others and the agreed forecast, with weights that are learned from actual requests. For a
-// file without recent requests, the forecast counts by a credit of its own (`forecast-credit.ts`).
+// those of the others and the agreed forecast, with weights that are learned from actual requests. Where
+// the forecast goes far beyond the counts, it has a credit of its own (`forecast-credit.ts`). This one estimate, `expected`,
+// also decides which responses are refreshed.
 //
 // - Utility is computed on demand, so it reflects changes of demand and holders immediately. Eviction therefore
 //   compares a random sample instead of keeping a sorted list.
@@ -77,19 +78,22 @@ const NEW_REQUESTS_MAX = 2;
 
 /** Maximum number of resources with the demand of another PoP, and the half-life in which counts take its place, s. */
 const INHERITED = { max: 65_536, halfLifeS: 3_600 };
-/** Time without a request after which counts say little about the next hours, s, or the horizon if that is shorter. */
-const QUIET_S = 7_200;
 /** Time after a purge from which a forecast may fetch the file from the origin again, s. */
 const PURGED_S = 1_800;
 /**
  * Times since the last request that divide claims into classes, s. For hours after a peak, short-term models still expect
  * its files. Those claims fail, and must not cost the credit of the ones that foresee the next peak.
  */
-const SILENCES_S = [QUIET_S, 4 * QUIET_S, 16 * QUIET_S];
-/** Requests within the horizon from which a forecast opens a claim. */
-const CLAIMED_REQUESTS_MIN = 0.25;
-/** A forecast does not say when in its horizon the requests come, so it keeps no response fresh that lives for less, s. */
-const ANTICIPATED_PERIOD_MIN_S = 300;
+const SILENCES_S = [2, 8, 32].map((hours) => 3_600 * hours);
+/** A forecast opens a claim from so many requests within the horizon, if that is so many times what the counts expect. */
+const CLAIMED = { requests: 0.25, factor: 2 };
+/** Requests from which a claim is that of a peak. It has its own classes, because a model's noise often claims less. */
+const PEAK_REQUESTS = 4;
+/**
+ * Requests within a lifetime for which a response is refreshed. A third of that gains little more, and costs the origin half as
+ * many requests again. A lifetime below `shortS` needs a whole request, because the estimate does not say in which minute it comes.
+ */
+const REFRESH = { requests: 0.1, shortS: 300, aheadS: 86_400 };
 
 /** Time until which an unused replica is not evicted, s. */
 const protectionOf = (kind: ReplicationKind, now: number): number =>
@@ -100,6 +104,10 @@ export interface Surroundings {
   isStored(resource: number): boolean;
   /** Whether the resource is a sliced file that replication could complete. */
   isPartial?(resource: number): boolean;
+  /** Whether the resource is stored, but was purged softly or lacks slices of its extent. */
+  isUnready?(resource: number): boolean;
+  /** Bytes that a forecast expects clients to read of a sliced file; 0 for any other. */
+  extentOf?(resource: number): number;
   /** Size of the response, bytes. */
   sizeOf(resource: number): number;
   /** The nearest other PoP that stores the resource, if there is one. */
@@ -175,6 +183,8 @@ export class Utility {
   readonly trends = new Trends();
   readonly uses = new UseForecast();
   readonly forecastCredit = new ForecastCredit();
+  /** How far the counts come true after a pause. Builds come in bursts, which raise the counts and promise little. */
+  readonly #pauseCredit = new ForecastCredit();
   readonly retention: Retention;
   readonly #options: UtilityOptions;
   /** Requests of clients at this PoP. */
@@ -212,8 +222,8 @@ export class Utility {
   }
 
   /**
-   * Replaces all forecasts: the requests per second that are expected at this PoP within the horizon. Returns the resources
-   * without recent requests for which that is news.
+   * Replaces all forecasts: the requests per second that are expected at this PoP within the horizon. Returns the claimed
+   * resources that it is time to check.
    */
   setForecasts(
     forecasts: Iterable<readonly [resource: number, rate: number]>,
@@ -223,6 +233,7 @@ export class Utility {
     this.#horizonS = horizonS;
     this.#forecasts.fill(0);
     this.forecastCredit.expire(now);
+    this.#pauseCredit.expire(now);
     const claimed: number[] = [];
     for (const [resource, rate] of forecasts) {
       this.#forecasts[resource] = rate;
@@ -239,6 +250,7 @@ export class Utility {
     this.trends.forget(resource);
     this.#inherited.delete(resource);
     this.forecastCredit.forget(resource);
+    this.#pauseCredit.forget(resource);
     this.uses.drop(resource);
     this.#borrowed[resource] = 0;
     this.#purges.clear(resource);
@@ -252,6 +264,7 @@ export class Utility {
     this.#learn(now);
     this.trends.requested(resource, requests, now);
     this.forecastCredit.requested(resource);
+    this.#pauseCredit.requested(resource);
     const size = this.#options.surroundings.sizeOf(resource);
     this.retention.requested(this.#requests[resource] === 0 ? size : 0, now);
     this.uses.confirm(resource, now);
@@ -317,15 +330,19 @@ export class Utility {
   /** Returns an order if demand at other PoPs or the forecast justifies replication now. */
   demandElsewhere(resource: number, now: number): ReplicationOrder | undefined {
     const { surroundings } = this.#options;
-    if (surroundings.isStored(resource) || surroundings.isKeptElsewhere?.(resource)) return undefined;
+    const credit = this.forecastCredit;
+    if (surroundings.isKeptElsewhere?.(resource)) return undefined;
+    const isStored = surroundings.isStored(resource);
+    if (isStored && !(credit.of(resource) > 0 && surroundings.isUnready?.(resource))) return undefined;
     // Do not order a purged file from the origin: that is left to `warm`, at the origin's pace, or to a client. Only a
     // forecast may order it, `PURGED_S` after the purge.
     const isPurged = this.#purges.isPurgedSince(resource, now - this.counts.silence(resource, now));
-    const isLongAgo =
-      this.forecastCredit.isOpen(resource) && !this.#purges.isPurgedSince(resource, now - PURGED_S);
-    if (isPurged && !isLongAgo && !surroundings.nearestPeer(resource)) return undefined;
+    const isLongAgo = credit.isOpen(resource) && !this.#purges.isPurgedSince(resource, now - PURGED_S);
+    if (isPurged && !isLongAgo && !surroundings.nearestPeer(resource))
+      return void credit.blocked(resource, 'purged');
     const order = this.#demandOrder(resource, now);
-    return this.#refusal(order) ? undefined : order;
+    if (!this.#refusal(order)) return order;
+    return void credit.blocked(resource, this.#obstacleOf(resource, now));
   }
 
   /** Expects `rate` requests per second from the clients of another PoP. */
@@ -335,6 +352,7 @@ export class Utility {
 
   /** Records that a purge has removed a replica, or made it stale. */
   purged(resource: number, now: number): void {
+    this.forecastCredit.spent(resource, false);
     this.#purges.add(resource, now, this.copies.purged(resource)?.account.kind === 'purge');
   }
 
@@ -454,7 +472,9 @@ export class Utility {
 
   /** Records a replication order. */
   copied(order: ReplicationOrder, now: number): void {
-    const size = this.#options.surroundings.sizeOf(order.resource);
+    const size = this.#sizeOf(order);
+    if (!this.forecastCredit.obstacleOf(order.resource))
+      this.forecastCredit.blocked(order.resource, 'queued');
     this.copies.add(order.resource, order, size, order.until ?? protectionOf(order.kind, now));
   }
 
@@ -513,9 +533,34 @@ export class Utility {
     return rate && rate * this.forecastCredit.of(resource);
   }
 
-  /** Whether the forecast alone expects a request within a period, s, so that a response of that lifetime is kept fresh. */
-  isAnticipatedWithin(resource: number, periodS: number): boolean {
-    return periodS >= ANTICIPATED_PERIOD_MIN_S && this.anticipated(resource) * periodS >= 1 / 2;
+  /**
+   * Whether enough requests are expected here within the lifetime of a response, s, to renew it before it expires. What only
+   * the counts expect becomes a claim, in a class for the lifetimes that have passed without a request.
+   */
+  isWorthRefreshing(resource: number, lifetimeS: number, now: number): boolean {
+    const { surroundings } = this.#options;
+    const [origin, size] = [surroundings.originOf(resource), surroundings.sizeOf(resource)];
+    const priced = REFRESH.requests * (1 + priceOf(origin, size) / fetchMs(origin, size));
+    const least = lifetimeS < REFRESH.shortS ? 1 : Math.min(1, priced);
+    const aheadS = Math.min(lifetimeS, REFRESH.aheadS);
+    if (this.anticipated(resource) * aheadS >= least) return true;
+    const requests = this.expected(resource, now) * aheadS;
+    if (requests < least) return false;
+    const pause = Math.min(7, Math.floor(Math.log2(1 + this.counts.silence(resource, now) / aheadS)));
+    const group = 8 * (surroundings.siteOf?.(resource) ?? 0) + pause;
+    this.#pauseCredit.claim(resource, group, requests, aheadS / OPEN_HORIZONS, now);
+    return Math.min(1, requests) * this.#pauseCredit.of(resource) >= least;
+  }
+
+  /** Latency that a stored byte within the extent of a sliced file saves, as far as only the forecast expects it. */
+  anticipatedPerByte(resource: number): number {
+    const { surroundings } = this.#options;
+    const rate = this.anticipated(resource);
+    const size = rate && this.#sizeOf({ resource, kind: 'forecast' });
+    return (
+      size &&
+      (rate * savedMsOf(surroundings.nearestPeer(resource), surroundings.originOf(resource), size)) / size
+    );
   }
 
   /** The utility by which replicas are evicted: infinite for proactive replicas that are still protected. */
@@ -556,7 +601,7 @@ export class Utility {
   evicted(resource: number, storedAt: number, now: number): void {
     const unused = Math.min(now - storedAt, this.counts.silence(resource, now));
     this.retention.evicted(unused, this.savedPerByte(resource, now), now);
-    this.forecastCredit.evicted(resource);
+    this.forecastCredit.spent(resource);
     this.uses.drop(resource);
     this.copies.evicted(resource);
   }
@@ -588,6 +633,15 @@ export class Utility {
     return rate && Math.min(rate, this.#measure(resource, now, this.#rates)[SPEEDS] ?? 0);
   }
 
+  /** Returns the bytes that an order brings. Of a sliced file, a forecast brings what clients read, as far as one replica may. */
+  #sizeOf({ resource, kind }: Pick<ReplicationOrder, 'resource' | 'kind'>): number {
+    const { surroundings } = this.#options;
+    const extent = kind === 'forecast' ? (surroundings.extentOf?.(resource) ?? 0) : 0;
+    return extent > 0
+      ? Math.min(extent, REPLICA_SHARE_MAX * surroundings.storage)
+      : surroundings.sizeOf(resource);
+  }
+
   #missMs(resource: number): number {
     const { surroundings } = this.#options;
     const size = surroundings.sizeOf(resource);
@@ -613,33 +667,54 @@ export class Utility {
     return 1 - Math.exp(-this.expected(resource, now) * aheadS);
   }
 
-  /** Lets the forecast claim a resource of which the counts know nothing. Returns whether the claim is new. */
+  /** Lets the forecast claim a resource for which the counts expect much less. See `ForecastCredit.claim`. */
   #claim(resource: number, requests: number, now: number): boolean {
+    if (requests < CLAIMED.requests) return false;
     const { cluster, surroundings } = this.#options;
-    // Without requests here, use the cluster's counts, so that a file in demand at other PoPs is not claimed. It is
-    // left to the classes of `Sightings`, which recognize sweeps and live streams.
-    const counts = this.#requests[resource] === 0 ? cluster.counts : this.counts;
-    const silence = counts.silence(resource, now);
-    if (silence < Math.min(QUIET_S, this.#horizonS) || requests < CLAIMED_REQUESTS_MIN) return false;
-    const isUnseen = !cluster.sightings.has(resource);
-    const site = surroundings.siteOf?.(resource) ?? 0;
+    const counted = this.weights.expected(this.#measure(resource, now, this.#rates).fill(0, 2 * SPEEDS));
+    if (requests < CLAIMED.factor * counted * this.#horizonS) return false;
+    // Files that are only in demand at other PoPs have their own classes, because many belong to sweeps and live streams.
+    const isForeign = !this.counts.has(resource);
+    const silence = (isForeign ? cluster.counts : this.counts).silence(resource, now);
+    const traits = [isForeign, !cluster.sightings.has(resource), requests >= PEAK_REQUESTS];
     const since = SILENCES_S.filter((limit) => silence >= limit).length;
-    const group = 8 * site + 4 * Number(isUnseen) + since;
+    const site = surroundings.siteOf?.(resource) ?? 0;
+    const group = traits.reduce((sum, has) => 2 * sum + Number(has), 4 * site + since);
     return this.forecastCredit.claim(resource, group, requests, this.#horizonS, now);
   }
 
   #demandOrder(resource: number, now: number): ReplicationOrder {
     const counted = this.#countedOrder(resource, now);
     if (!this.forecastCredit.isOpen(resource)) return counted;
+    const order = this.#forecastOrder(resource, now);
+    if (!this.#hasRoomFor(order, now)) return counted;
+    // If both are refused, `explainReplication` shows the likelier one.
+    const isLikelier = this.#refusal(counted) && order.chance > counted.chance;
+    return !this.#refusal(order) || isLikelier || order.until ? order : counted;
+  }
+
+  #forecastOrder(resource: number, now: number): ReplicationOrder {
     const requests = (this.#forecasts[resource] ?? 0) * this.#horizonS;
     const chance = this.forecastCredit.of(resource) * (1 - Math.exp(-requests));
     const order = { resource, kind: 'forecast', reporter: 0, chance } as const;
     // Protect a new file, whose size is unknown, for the horizon. A signal promises only its first request, which is
     // too little utility to last in a busy store.
-    if (this.#options.surroundings.sizeOf(resource) === 0) return { ...order, until: now + this.#horizonS };
-    if (!this.#wouldLast(resource, now)) return counted;
-    // If both are refused, `explainReplication` shows the likelier one.
-    return !this.#refusal(order) || (this.#refusal(counted) && chance > counted.chance) ? order : counted;
+    return this.#options.surroundings.sizeOf(resource) === 0
+      ? { ...order, until: now + this.#horizonS }
+      : order;
+  }
+
+  #hasRoomFor({ resource, until }: ReplicationOrder, now: number): boolean {
+    if (!this.#options.surroundings.extentOf?.(resource)) return !!until || this.#wouldLast(resource, now);
+    return this.anticipatedPerByte(resource) >= this.retention.lastingUtility(now);
+  }
+
+  /** Returns why the claim of a resource leads to no order, if it has one. */
+  #obstacleOf(resource: number, now: number): Obstacle | undefined {
+    if (this.forecastCredit.of(resource) === 0) return undefined;
+    const order = this.#forecastOrder(resource, now);
+    const refusal = this.#refusal(order);
+    return refusal === 'stored' ? undefined : (refusal ?? 'no-room');
   }
 
   #countedOrder(resource: number, now: number): ReplicationOrder {
@@ -690,10 +765,13 @@ export class Utility {
   /** Checks every replication order: the expected latency saved must outweigh the bytes that may stay unused. */
   #refusal({ resource, kind, reporter, chance }: ReplicationOrder): ReplicationRefusal | undefined {
     const { surroundings } = this.#options;
-    // Allow a stored file after a purge, because a soft one leaves it stored, and an announced file that is partial.
-    const completes = kind === 'purge' || (kind === 'announcement' && surroundings.isPartial?.(resource));
+    // Allow a stored file after a purge, because a soft one leaves it stored, and an expected file that is not ready.
+    const completes =
+      kind === 'purge' ||
+      (kind === 'announcement' && surroundings.isPartial?.(resource)) ||
+      (kind === 'forecast' && surroundings.isUnready?.(resource));
     if (surroundings.isStored(resource) && !completes) return 'stored';
-    const size = surroundings.sizeOf(resource);
+    const size = this.#sizeOf({ resource, kind });
     // After a purge, assume a fetch from the origin, because peers lose their replicas to the same purge.
     const peer = kind === 'purge' ? undefined : surroundings.nearestPeer(resource);
     const peerChanceMin =
@@ -712,7 +790,7 @@ export class Utility {
    */
   #pays(resource: number, kind: ReplicationKind, chance: number, peer: FetchSource | undefined): boolean {
     const { surroundings, cluster } = this.#options;
-    const size = surroundings.sizeOf(resource);
+    const size = this.#sizeOf({ resource, kind });
     const origin = surroundings.originOf(resource);
     const source = sourceOfMiss(peer, origin, size);
     // Count all bytes as awaited for the other kinds, which foresee a crowd on that link, or a client that is already here.

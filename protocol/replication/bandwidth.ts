@@ -2,6 +2,8 @@ import { type Rate, TokenBucket } from '../core/token-bucket.ts';
 
 /** Minimum size of the bucket, bytes, so that it holds a chunk. */
 const BURST_MIN_BYTES = 1 << 20;
+/** Bytes that take about as much processor time as one more fetch. */
+const FILE_BYTES = 128 * 1024;
 
 /**
  * Limits the bandwidth of replication to the share of the link that clients leave unused. At least a tenth always
@@ -26,6 +28,11 @@ export class Bandwidth {
   yieldTo(clientShare: number, nowMs: number): void {
     this.#clientShare = Math.min(1, Math.max(0, clientShare));
     this.#bucket.setRate(this.#rate(), nowMs);
+  }
+
+  /** What a fetch takes beside its bytes. A tenth of the bandwidth would otherwise allow more small files than a busy PoP can fetch. */
+  get fileBytes(): number {
+    return Math.floor(FILE_BYTES * this.#clientShare);
   }
 
   /** Sets a further limit, bytes per second, which applies however idle the link is. */

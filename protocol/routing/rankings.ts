@@ -1,8 +1,8 @@
 import type { Charter, Site } from '../cluster/charter/charter.ts';
 import { type Position, roundTripsFrom } from '../cluster/charter/positions.ts';
 import type { PopId, RegionId, SiteId } from '../core/ids.ts';
-import { hash32, rendezvousWeight } from '../core/math/rendezvous.ts';
 import type { TrafficRate } from '../demand/flows.ts';
+import { type Budgets, orderEquals } from '../placement/targets.ts';
 
 // The order of the PoPs for each site and client region, whatever their load. A thousand sites in thirty regions have
 // 30,000 of them, and most are equal or never needed. So each is made at its first use, and equal ones are shared.
@@ -16,6 +16,8 @@ export interface RoutingPop {
   readonly addresses: { readonly v4: readonly string[]; readonly v6: readonly string[] };
   readonly position?: Position | undefined;
   readonly capacity: TrafficRate;
+  /** Undefined while they are unknown, or must not count. */
+  readonly budgets?: Budgets | undefined;
   /** Sites for which it counts as sick. */
   readonly sickFor?: readonly SiteId[];
   readonly state: 'up' | 'drain' | 'sick';
@@ -59,7 +61,6 @@ export const distanceTo = ({ distances }: Ranking, pop: number): number =>
 
 export class Rankings {
   readonly data: RankingData;
-  readonly #hashes: readonly number[];
   readonly #byTiers = new Map<string, SharedRankings>();
   readonly #bySite = new Map<
     SiteId,
@@ -68,7 +69,6 @@ export class Rankings {
 
   constructor(data: RankingData) {
     this.data = data;
-    this.#hashes = data.pops.map(({ id }) => hash32(id));
   }
 
   static of(charter: RoutedCharter, pops: readonly RoutingPop[]): Rankings {
@@ -114,7 +114,7 @@ export class Rankings {
     return shared;
   }
 
-  /** Spreads sites over equally near PoPs. Each stays with one of them, so that caches stay warm. */
+  /** Orders the nearest PoPs, if they are equally near. */
   #spread(base: Ranking, site: SiteId): Ranking {
     const nearestMs = distanceTo(base, base.order[0] ?? -1);
     const farther = base.order.findIndex(
@@ -122,10 +122,9 @@ export class Rankings {
     );
     const equals = farther < 0 ? base.order.length : farther;
     if (equals < 2) return base;
-    const seed = hash32(site);
-    const weightOf = (pop: number) => rendezvousWeight(seed, this.#hashes[pop] ?? 0);
     const order = base.order.slice();
-    order.subarray(0, equals).sort((a, b) => weightOf(b) - weightOf(a));
+    const nearest = Array.from(order.subarray(0, equals), (index) => ({ ...this.data.pops[index]!, index }));
+    order.set(orderEquals(nearest, site).map(({ index }) => index));
     return { ...base, order };
   }
 }

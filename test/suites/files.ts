@@ -11,6 +11,7 @@ export const CONTAINERS = inSystem(['debian', 'install']);
 export const ALONE = inSystem([
   'cluster/prediction',
   'forecasting/first-requests',
+  'forecasting/ordinary-life',
   'fronts/trending',
   'race',
   'real/players',

@@ -1,7 +1,12 @@
-import type { Key16, PopId, ResourceKey } from '../../../protocol/core/ids.ts';
+import { type Key16, key16Of, type PopId, type ResourceKey } from '../../../protocol/core/ids.ts';
 import type { Peers } from '../../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../../protocol/core/ports/streams.ts';
-import type { Name } from '../../../protocol/sites/resources.ts';
+import { fileKeyOf } from '../../../protocol/core/slices.ts';
+import type { OwnAudience } from '../../../protocol/sites/audience.ts';
+import { isCanonicalKey } from '../../../protocol/sites/key.ts';
+import { keyingOf } from '../../../protocol/sites/keying.ts';
+import type { Name, Names } from '../../../protocol/sites/resources.ts';
+import type { Sites } from '../../../protocol/sites/sites.ts';
 import { NameCalls } from './name-calls.ts';
 
 /** Maximum number of PoPs that are queried for one name. */
@@ -34,4 +39,19 @@ export async function findName(
     if (name) return name;
   }
   return undefined;
+}
+
+/** Remembers a name from a peer or the disk. Returns undefined if it is wrong or its site is not for this PoP. */
+export function learnName(
+  { sites, names }: { readonly sites: Sites; readonly names: Names },
+  audience: OwnAudience,
+  key16: Key16,
+  key: ResourceKey,
+): Name | undefined {
+  const site = sites.ofKey(key);
+  if (!site || !audience.allowsSelf(site) || key16Of(key, site.secret) !== key16) return undefined;
+  if (!isCanonicalKey(fileKeyOf(key), keyingOf(site))) return undefined;
+  const name = { key, site: site.id };
+  names.learn(key16, name);
+  return name;
 }

@@ -1,6 +1,5 @@
 import type { ListedAnnouncement } from '../../../actors/forecasts/announcer.ts';
-import { findName } from '../../../actors/services/names/name-finder.ts';
-import { learnName } from '../../../actors/supervision/replication.ts';
+import { findName, learnName } from '../../../actors/services/names/name-finder.ts';
 import type { Trend, Trending } from '../../../forecasting/signals/trends.ts';
 import { ROWS_MAX } from '../../../protocol/admin/monitoring/messages.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';

@@ -28,7 +28,7 @@ export class Refreshes {
   /** Watches resources for which a new forecast expects requests. They may have expired long ago. */
   resume(resources: readonly number[], replay: Replay, utility: Utility): void {
     for (const resource of resources) {
-      if (!utility.isAnticipatedWithin(resource, this.#lifetime)) continue;
+      if (!utility.isWorthRefreshing(resource, this.#lifetime, replay.now)) continue;
       this.#watched.add(resource);
       replay.refresh(this.#pop, resource, replay.now, this.#checkAt);
     }
@@ -40,7 +40,7 @@ export class Refreshes {
     for (; this.#checkAt <= replay.now && this.#watched.size > 0; this.#checkAt += step) {
       for (const resource of this.#watched) {
         const isExpected =
-          utility.isAnticipatedWithin(resource, this.#lifetime) ||
+          utility.isWorthRefreshing(resource, this.#lifetime, this.#checkAt) ||
           this.#lastRequests.recursWithin(resource, this.#lifetime, this.#checkAt);
         if (isExpected) replay.refresh(this.#pop, resource, this.#checkAt, this.#checkAt + step);
         else this.#watched.delete(resource);

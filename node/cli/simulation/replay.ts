@@ -247,7 +247,11 @@ export class Replay {
     const holders = this.#caches.filter((other) => other.has(resource));
     const latest = Math.max(...holders.map((other) => other.expiresAt(resource)));
     if (latest <= until) this.totals.originRequests += 1;
-    cache.expect(resource, cache.readyAt(resource), latest > until ? latest : at + (this.options.lifetimeS ?? 0));
+    cache.expect(
+      resource,
+      cache.readyAt(resource),
+      latest > until ? latest : at + (this.options.lifetimeS ?? 0),
+    );
   }
 
   run(progress: (share: number) => void = () => undefined): PolicyOutcome {

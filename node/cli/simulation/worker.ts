@@ -1,6 +1,5 @@
-import { parentPort, workerData } from 'node:worker_threads';
-import * as Comlink from 'comlink';
-import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
+import { workerData } from 'node:worker_threads';
+import { exposeThread } from '../../platform/threads.ts';
 import { WITHOUT_FORECASTS } from './foresight.ts';
 import { bestThreshold, Oracle, PopularityPush, REACTIVE_POLICIES, ThresholdPush } from './policies.ts';
 import { PresagePolicy } from './presage.ts';
@@ -59,4 +58,4 @@ function createPolicy(name: string, trace: Trace, budget: number): Policy {
   }
 }
 
-if (parentPort) Comlink.expose(new ReplayWorker(workerData as ReplayTask), nodeEndpoint(parentPort));
+exposeThread(() => new ReplayWorker(workerData as ReplayTask));

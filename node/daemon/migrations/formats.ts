@@ -29,6 +29,7 @@ export const PARTS = {
   writeReports: 1,
   meta: 1,
   history: 2,
+  names: 1,
   learned: 2,
   pops: 3,
   announcements: 1,

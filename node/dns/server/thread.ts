@@ -1,6 +1,3 @@
-import { parentPort } from 'node:worker_threads';
-import * as Comlink from 'comlink';
-import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
 import {
   type ClientMap,
   type CountryLookup,
@@ -14,6 +11,7 @@ import { Sites } from '../../../protocol/sites/sites.ts';
 import { systemClock } from '../../platform/clock.ts';
 import { bundledGeoip, openGeoip } from '../../platform/geoip.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
+import { exposeThread } from '../../platform/threads.ts';
 import { type AskHolders, HolderCache } from '../answers/holders.ts';
 import type { ZoneConfig } from '../zones/zone.ts';
 import { createDnsServer, type DnsListener, type DnsServer, type DnsServerOptions } from './server.ts';
@@ -118,4 +116,4 @@ export class DnsThread {
   }
 }
 
-if (parentPort) Comlink.expose(new DnsThread(), nodeEndpoint(parentPort));
+exposeThread(() => new DnsThread());

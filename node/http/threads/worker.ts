@@ -1,7 +1,5 @@
 import { performance } from 'node:perf_hooks';
 import { parentPort, workerData } from 'node:worker_threads';
-import * as Comlink from 'comlink';
-import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
 import type { TailOrder } from '../../../protocol/admin/monitoring/tails.ts';
 import type { Key16, PopId, RegionId } from '../../../protocol/core/ids.ts';
 import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
@@ -13,6 +11,7 @@ import { realMachine } from '../../platform/machine.ts';
 import { preparePageCache } from '../../platform/page-cache.ts';
 import { raisePriority } from '../../platform/priority.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
+import { exposeThread } from '../../platform/threads.ts';
 import { type StorePlace, StoreView } from '../../storage/store-view.ts';
 import { Admission } from '../admission/admission.ts';
 import { Clients } from '../admission/client.ts';
@@ -313,6 +312,6 @@ function hitContext(
 }
 
 if (parentPort) {
-  Comlink.expose(new HttpWorker(workerData), nodeEndpoint(parentPort));
+  exposeThread(() => new HttpWorker(workerData));
   raisePriority();
 }

@@ -1,12 +1,11 @@
-import { type MessagePort, parentPort } from 'node:worker_threads';
-import * as Comlink from 'comlink';
-import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
+import type { MessagePort } from 'node:worker_threads';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { coded, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash, PopId } from '../../../protocol/core/ids.ts';
 import { CHUNK_BYTES, type ChunkRequest } from '../../../protocol/core/ports/blobs.ts';
 import type { Endpoint } from '../../config/units.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
+import { exposeThread } from '../../platform/threads.ts';
 import { ChunkFile } from '../../storage/blobs/chunk-file.ts';
 import { PeerConnection } from './connection.ts';
 import { LinkEnds } from './link-ends.ts';
@@ -204,4 +203,4 @@ export class TransferThread {
   }
 }
 
-if (parentPort) Comlink.expose(new TransferThread(), nodeEndpoint(parentPort));
+exposeThread(() => new TransferThread());

@@ -10,6 +10,7 @@ export const TABLES = {
   waitingPurges: 60,
   writeReports: 61,
   history: 10,
+  names: 62,
   learned: 11,
   pops: 12,
   announcements: 13,

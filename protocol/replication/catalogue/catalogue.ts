@@ -124,6 +124,7 @@ export class Catalogue {
       budgetBytes,
       has: (key16: Key16) => this.has(key16),
       random: () => entries.random(),
+      isStale: (key16: Key16) => this.get(key16).some((held) => this.validity.of(held) === 'stale'),
       lacksSlices: (key16: Key16, bytes: number) =>
         this.get(key16).some((head) => this.storedSlices(head, bytes).includes(false)),
     };

@@ -22,7 +22,11 @@ async function begin() {
   onTestFinished(() => database.close().then(() => rm(directory, { recursive: true })));
   const history = database.table(HISTORY);
   const tables = { history, learned: database.table(LEARNED), accuracy: database.table(ACCURACY) };
-  const archive = new DemandArchive({ ...tables, ...world });
+  const archive = new DemandArchive({
+    ...tables,
+    ...world,
+    names: { keep: async () => undefined, forget: async () => undefined },
+  });
   const [planner, next] = [new Planner(PLANNER), new Planner(PLANNER)];
   planner.addSummary(FIRST);
   const save = () => archive.save(inProcess(planner));

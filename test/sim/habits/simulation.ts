@@ -286,6 +286,7 @@ function configOf({ weak, hasFullStores }: Plot, index: number) {
 
 function storyOf({ running }: SimulatedPop, path: string): string {
   const key16 = key16In(running!.operator.charters.current(), STALE_HOST + path);
-  const { requestsPerHour = 0, copy } = running!.store.replicas.explainUtility(key16) ?? {};
-  return `${requestsPerHour.toFixed(1)} expected per hour, ${JSON.stringify(copy ?? null)}`;
+  const { requestsPerHour = 0, obstacle = 'no obstacle' } =
+    running!.store.replicas.explainUtility(key16) ?? {};
+  return `${requestsPerHour.toFixed(1)} expected per hour, ${obstacle}`;
 }

@@ -90,6 +90,7 @@ async function forecaster(options: {
     createForecaster({
       ...standaloneNetwork(self),
       shares: () => [],
+      names: { keep: async () => undefined, forget: async () => undefined },
       planner: () => {
         const members = [{ id: self, name: 'a', region }];
         const planner = {

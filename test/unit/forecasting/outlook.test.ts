@@ -26,13 +26,13 @@ describe('a history with more series than an epoch forecasts', () => {
 
   function forecastKeys(wanted?: (key16: Key16) => boolean): Key16[] {
     const outlook = new Outlook();
-    request(outlook, range(0, SERIES_MAX + 1), 100, START);
-    request(outlook, [veteran, popular], 30, now - HOUR);
+    request(outlook, [veteran, popular], 100, now - 23 * HOUR);
+    request(outlook, range(0, SERIES_MAX + 1), 2, now - HOUR);
     request(outlook, [rising], 5, now - 60_000);
     return outlook.series(now, wanted).map((read) => pairOf(read()!.id).key16);
   }
 
-  it('leaves out the files that nobody requests any more', () => {
+  it("leaves out rare files, and keeps those of yesterday's peak", () => {
     const keys = forecastKeys();
     expect(keys).toHaveLength(SERIES_MAX);
     expect([veteran, popular, rising].filter((id) => !keys.includes(keyOf(id)))).toEqual([]);

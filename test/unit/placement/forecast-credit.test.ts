@@ -82,14 +82,14 @@ describe('A forecast for files without recent requests', () => {
     expect([forecast(), forecast(70)]).toEqual([499, 500]);
   });
 
-  it('has stored files refreshed, unless they expire within minutes', () => {
+  it('has stored files refreshed, unless a lifetime of seconds has less than one request', () => {
     const { utility, clock, forecast } = createPop(true);
     const resumed: Key16[] = [];
     utility.onAnticipated = (key16) => void resumed.push(key16);
     forecast(1e4);
     forecast(1e4);
     expect(resumed).toEqual(FILES);
-    expect([HOUR_MS, 10_000].map((ms) => utility.isExpectedWithin(FILES[0]!, ms, clock.now))).toEqual([
+    expect([HOUR_MS, 500].map((ms) => utility.isExpectedWithin(FILES[0]!, ms, clock.now))).toEqual([
       true,
       false,
     ]);

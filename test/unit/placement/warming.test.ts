@@ -31,7 +31,8 @@ function purge(utility: ReplicaUtility, numbers: readonly number[], at = START +
   return utility.warming.choose('purge', new Map(numbers.map((n) => [key(n), 0])), at);
 }
 
-const forecastOf = (n: number) => [{ key16: key(n), site: SITE, size: 1_000, rate: 1 }];
+/** It expects no more than the counts do. */
+const forecastOf = (n: number) => [{ key16: key(n), site: SITE, size: 1_000, rate: 0.002 }];
 
 describe('A handover', () => {
   const FILES = Array.from({ length: 40 }, (_, n) => n + 1);

@@ -33,7 +33,7 @@ function createQueue(deps: Partial<ReplicationQueueDeps> = {}) {
       fetched.push(key16);
       return { key16, source } as Replica;
     },
-    finished: ({ key16 }, replica) => void copied.push([key16, replica !== undefined]),
+    finished: ({ key16 }, outcome) => void copied.push([key16, typeof outcome === 'object']),
     ...deps,
   });
   return { clock, queue, fetched, copied };

@@ -132,7 +132,7 @@ beforeEach(async () => {
             ? 'pop-stranger'
             : undefined,
     }),
-    keyOf: (key) => (key === key16 ? { key: KEY, site: site.id } : undefined),
+    keyOf: async (key) => (key === key16 ? { key: KEY, site: site.id } : undefined),
     arriving: (key) => (key === key16Of(ARRIVING, site.secret) ? arriving : undefined),
     fetchSlice: async () => undefined,
     isLocalOnly: () => false,

@@ -146,6 +146,7 @@ export const explain = method({
               targets,
               source: standing === 'gone' ? undefined : held?.source,
               result,
+              obstacle: utility?.obstacle,
               isExpired,
               announcement,
               index: newFile?.rates && newFile.index,

@@ -2,6 +2,7 @@ import type { ForecastExplanation } from '../../../../actors/forecasts/forecaste
 import type { ReplicationResult } from '../../../../actors/replication/replication-queue.ts';
 import type { ReplicaSource } from '../../../../protocol/core/replica.ts';
 import { QUERY_PREFIXES_MIN } from '../../../../protocol/demand/window.ts';
+import type { Obstacle } from '../../../../protocol/placement/forecast-credit.ts';
 import type { Exclusion } from '../../../../protocol/placement/targets.ts';
 import type { Action } from '../../../../protocol/sites/actions.ts';
 import type { Uncacheable } from '../../../http/fills/fill.ts';
@@ -14,6 +15,20 @@ export const EXCLUSIONS: Readonly<Record<Exclusion, string>> = {
   sick: 'it is unhealthy or does not respond',
   overloaded: 'it is overloaded',
   'too-far': 'it is too far from these clients',
+};
+
+/** Reasons why a file is not in place, although the forecast expects requests. */
+export const OBSTACLE_TEXTS: Readonly<Record<Obstacle, string>> = {
+  'not-a-target': 'this PoP is drained, sick or overloaded',
+  unlikely: 'a request is too unlikely, or such forecasts have often been wrong',
+  'too-large': 'it would take more than a fifth of the storage',
+  'not-worth-its-bytes': 'it would save too little time for its size',
+  'no-room': 'the store is full of files with more utility',
+  purged: 'it was purged less than half an hour ago',
+  queued: 'its copy waits for `mirror.bandwidth`, or for other copies',
+  'name-unknown': 'no PoP knows its URL',
+  'not-storable': 'the response could not be stored, or `http.ownRequests` is off',
+  failed: 'the fetch has failed',
 };
 
 const SOURCES: Readonly<Record<ReplicaSource, string>> = {
@@ -58,6 +73,7 @@ interface Findings extends Pick<ForecastExplanation, 'demand' | 'targets'> {
   /** How most of its recent requests have failed. */
   readonly failure?: string | undefined;
   readonly result: ReplicationResult | undefined;
+  readonly obstacle?: Obstacle | undefined;
   readonly hasQuery: boolean;
   readonly isExpired?: boolean;
   readonly announcement?: Announced | undefined;
@@ -83,6 +99,8 @@ export function reasonOf(findings: Findings): string {
     return `It is not here: its requests get ${findings.failure.replace(/\.$/, '')}.`;
   if (!source) return `It is not here: ${absenceOf(findings)}.`;
   const announced = announcement ? ` ${asSentence(announcement.text)}` : '';
+  if (findings.obstacle)
+    return `It is not ready, although the forecast expects requests: ${OBSTACLE_TEXTS[findings.obstacle]}.`;
   if (findings.isExpired) return `It is here because ${SOURCES[source]}, but it has expired.${announced}`;
   if (index && source === 'plan')
     return `It is here because ${index} lists it as new, and a request here is likely.`;
@@ -101,6 +119,7 @@ const TOO_FEW_NETWORKS = `too few client networks have requested it; a URL with 
 function absenceOf({
   uncacheable,
   result,
+  obstacle,
   targets,
   demand,
   hasQuery,
@@ -110,6 +129,7 @@ function absenceOf({
 }: Findings): string {
   if (uncacheable) return UNCACHEABLE[uncacheable];
   if (announcement && !(announcement.hasBegun && result)) return announcement.text;
+  if (obstacle) return `the forecast expects requests, but ${OBSTACLE_TEXTS[obstacle]}`;
   if (result === 'mirrored') return 'a replica was made and has been evicted or purged';
   if (result) return `the last replication ended with ${result}`;
   const exclusion = targets.every((one) => one.exclusion) ? targets[0]?.exclusion : undefined;

@@ -2,13 +2,11 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
-import { parentPort, workerData } from 'node:worker_threads';
-import * as Comlink from 'comlink';
-import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
+import { workerData } from 'node:worker_threads';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import { type Random, seededRandom } from '../../../../protocol/core/ports/random.ts';
 import type { Thread } from '../../../../protocol/core/ports/threads.ts';
-import { startThread } from '../../../platform/threads.ts';
+import { exposeThread, startThread } from '../../../platform/threads.ts';
 import { bodyOf, type DemoFile, etagOf, SEGMENT_MS } from '../load/content.ts';
 
 /** Simulated latency and bandwidth of the origin, in real time. */
@@ -128,5 +126,4 @@ export class Origin {
   }
 }
 
-if (parentPort !== null)
-  Comlink.expose(new Origin(workerData as DemoOriginOptions), nodeEndpoint(parentPort));
+exposeThread(() => new Origin(workerData as DemoOriginOptions));

@@ -1,6 +1,5 @@
-import { parentPort } from 'node:worker_threads';
 import * as Comlink from 'comlink';
-import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
+import { exposeThread } from '../../../platform/threads.ts';
 import { ChunkHasher, type Hashed } from './chunk-hasher.ts';
 
 /** The unfinished chunks of `HashThreads`, by their numbers. */
@@ -22,4 +21,4 @@ export class HashWorker {
   }
 }
 
-if (parentPort) Comlink.expose(new HashWorker(), nodeEndpoint(parentPort));
+exposeThread(() => new HashWorker());

@@ -395,6 +395,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
         savedMs: 1_500,
       },
     ],
+    notPlaced: [{ reason: 'no-room', forecasts: 3 }],
     forecastWeight: 0.08,
     families: [{ index: 'www.example/feed/', files: 12, requested: 9, expectedPerHour: 40, accuracy: 1.2 }],
   },
