@@ -44,6 +44,13 @@ function compileCache(): string | undefined {
 async function main(): Promise<void> {
   // A reload must not end a daemon that is still starting, or already closing.
   if (process.argv[2] === 'start') process.on('SIGHUP', () => undefined);
+  // The kernel drops a signal for which process 1 has no handler. This one acts until a command adds its own.
+  if (process.pid === 1)
+    for (const signal of ['SIGTERM', 'SIGINT'] as const)
+      process.on(
+        signal,
+        () => process.listenerCount(signal) === 1 && process.exit(process.argv[2] === 'start' ? 0 : 1),
+      );
   // Node reads this when it first needs such a thread, and aborts if it cannot create them all.
   if (process.argv[2] === 'start' && process.env.UV_THREADPOOL_SIZE === undefined) {
     const { allowedTasks } = await import('./config/cgroups.ts');

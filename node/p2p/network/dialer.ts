@@ -1,3 +1,4 @@
+import type { LookupAddress } from 'node:dns';
 import { chooseNeighbors } from '../../../protocol/cluster/membership/topology.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
@@ -24,12 +25,17 @@ interface Target {
 
 export interface DialerDeps extends Pick<World, 'clock' | 'log' | 'random'> {
   /** Opens a connection, waits for admission and returns the peer's id. */
-  readonly dial: (addresses: readonly string[], pop: PopId | undefined) => Promise<PopId>;
+  readonly dial: (address: string, pop: PopId | undefined) => Promise<PopId>;
+  readonly lookup: (host: string) => Promise<readonly LookupAddress[]>;
   readonly isConnected: (pop: PopId) => boolean;
 }
 
 /** Number of attempts in which a bootstrap address must lead to the PoP that it led to before. */
 const PINNED_ATTEMPTS = 2;
+
+const NAMED = /^\/dns([46])?\/([^/]+)(.*)$/;
+/** Maximum number of addresses of one name that are dialed in an attempt. The PoPs there know the others. */
+const NAMED_DIALS_MAX = 8;
 
 const PEER_ID = /\/p2p\/(12D3KooW[1-9A-HJ-NP-Za-km-z]{44})$/;
 
@@ -39,6 +45,7 @@ export class Dialer {
   readonly #deps: DialerDeps;
   /** Targets by bootstrap address or PoP id. */
   readonly #targets = new Map<string, Target>();
+  readonly #ownAddresses = new Set<string>();
   #neighbors: ReadonlySet<PopId> | undefined;
   #closed = false;
 
@@ -98,7 +105,7 @@ export class Dialer {
     const target = this.#targets.get(pop) ?? this.#targetsOf(pop)[0];
     if (!target || target.addresses.length === 0) throw new PresageError('PEER_UNKNOWN');
     try {
-      await this.#deps.dial(target.addresses, pop);
+      await this.#dialKnown(target.addresses, pop);
     } catch (error) {
       throw new PresageError('PEER_UNKNOWN', 'the peer cannot be reached', {}, error);
     }
@@ -149,21 +156,55 @@ export class Dialer {
     });
   }
 
+  /** Tries one address after the other. In one dial, two silent ones would use up the time of a third. */
+  async #dialKnown(addresses: readonly string[], pop: PopId): Promise<PopId> {
+    let failure: unknown = new PresageError('PEER_UNKNOWN');
+    for (const address of addresses) {
+      if (this.#closed) break;
+      try {
+        return await this.#deps.dial(address, pop);
+      } catch (error) {
+        failure = error;
+      }
+    }
+    throw failure;
+  }
+
+  /** Dials each address of a name by itself, because a headless Service has one for each PoP. Prefers another PoP to this one. */
+  async #dialUnknown(address: string): Promise<PopId> {
+    const { dial, lookup, random } = this.#deps;
+    const [, family, host, rest] = NAMED.exec(address) ?? [];
+    if (host === undefined) return dial(address, undefined);
+    const all = (await lookup(host))
+      .filter((one) => !family || String(one.family) === family)
+      .map((one) => `/ip${one.family}/${one.address}${rest}`)
+      .filter((one) => !this.#ownAddresses.has(one));
+    const first = Math.floor(random.float() * all.length);
+    const dials = [...all.slice(first), ...all.slice(0, first)].slice(0, NAMED_DIALS_MAX).map(async (one) => {
+      const pop = await dial(one, undefined);
+      if (pop !== this.#self) return pop;
+      this.#ownAddresses.add(one);
+      throw new PresageError('PEER_UNKNOWN', 'the address is that of this PoP');
+    });
+    return Promise.any(dials).catch(({ errors: [error] }: AggregateError) =>
+      error ? Promise.reject(error) : this.#self,
+    );
+  }
+
   async #dial(target: Target): Promise<void> {
     if (!this.#mayDial(target) || (target.pop !== undefined && !this.neighbors().has(target.pop))) return;
     target.dialing = true;
     target.attempt += 1;
     try {
       // A PoP with a new key may have replaced the one at a bootstrap address. Admission checks it like any other.
-      const pop = await (target.isBootstrap && target.attempt > PINNED_ATTEMPTS
-        ? this.#deps.dial(
-            target.addresses.map((address) => address.replace(PEER_ID, '')),
-            undefined,
-          )
-        : this.#deps.dial(target.addresses, target.pop));
+      const [address = ''] = target.addresses;
+      const pop = await (target.pop === undefined || (target.isBootstrap && target.attempt > PINNED_ATTEMPTS)
+        ? this.#dialUnknown(address.replace(PEER_ID, ''))
+        : this.#dialKnown(target.addresses, target.pop));
       if (pop === this.#self) {
-        // A bootstrap list that all PoPs share also contains this PoP's address.
-        for (const [key, each] of this.#targets) if (each === target) this.#targets.delete(key);
+        // A bootstrap list that all PoPs share also contains this PoP's address. A name may get further ones.
+        if (!NAMED.test(address))
+          for (const [key, each] of this.#targets) if (each === target) this.#targets.delete(key);
       } else if (target.pop !== pop) {
         target.pop = pop;
         this.#neighbors = undefined;

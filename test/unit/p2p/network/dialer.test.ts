@@ -13,7 +13,8 @@ function world(self = pop(1), seed = 1) {
   const time = stepClock();
   const dials: { at: number; address: string; pop: PopId | undefined }[] = [];
   const connected = new Set<PopId>();
-  const state: { answer: (address: string, pop?: PopId) => PopId | undefined } = {
+  const state: { answer: (address: string, pop?: PopId) => PopId | undefined; hosts: string[] } = {
+    hosts: ['192.0.2.1'],
     answer: () => undefined,
   };
   const dialer = new Dialer(self, {
@@ -21,9 +22,10 @@ function world(self = pop(1), seed = 1) {
     random: seededRandom(seed),
     log: testLog(),
     isConnected: (peer) => connected.has(peer),
-    dial: async (addresses, peer) => {
-      dials.push({ at: time.clock.monotonic(), address: addresses[0] ?? '', pop: peer });
-      const found = state.answer(addresses[0] ?? '', peer);
+    lookup: async () => state.hosts.map((address) => ({ address, family: 4 })),
+    dial: async (address, peer) => {
+      dials.push({ at: time.clock.monotonic(), address, pop: peer });
+      const found = state.answer(address, peer);
       if (!found) throw new Error('connection refused');
       connected.add(found);
       dialer.up(found);
@@ -34,6 +36,23 @@ function world(self = pop(1), seed = 1) {
 }
 
 describe('Dialer', () => {
+  it('finds a PoP among the addresses of a name, also if that had only its own at first', async () => {
+    const { dialer, run, connected, state } = world();
+    state.answer = (address) => ({ '/ip4/192.0.2.1/tcp/1': pop(1), '/ip4/192.0.2.4/tcp/1': pop(4) })[address];
+    dialer.addBootstrap('/dns4/presage.default.svc/tcp/1');
+    await run(10_000);
+    state.hosts.push('192.0.2.2', '192.0.2.3', '192.0.2.4');
+    await run(60_000);
+    expect(connected).toContain(pop(4));
+  });
+
+  it('reaches a PoP at its third address', async () => {
+    const { dialer, state } = world();
+    state.answer = (address, peer) => (address === 'third' ? peer : undefined);
+    dialer.learn(pop(2), ['first', 'second', 'third']);
+    await expect(dialer.reach(pop(2))).resolves.toBeUndefined();
+  });
+
   it('retries indefinitely, with exponential backoff and jitter', async () => {
     const { dialer, run, dials } = world();
     dialer.addBootstrap('/ip4/192.0.2.1/tcp/1');
