@@ -3,7 +3,7 @@
 export const hex = (digit: string): string => digit.repeat(64);
 
 export const RSS = `<?xml version="1.0"?><rss version="2.0" xmlns:atom="http://www.w3.org/2005/Atom"><channel>
-<link>/</link><atom:link href="/feed/" rel="self"/><image><url>/logo.png</url><link>/</link></image>
+<link>/</link><atom:link href="/feed/" rel="self"/><a10:link xmlns:a10="http://www.w3.org/2005/Atom" href="/hub" rel="hub"/><image><url>/logo.png</url><link>/</link></image>
 <item><link> /new/?a=1&amp;b=2 </link><comments>/new/#respond</comments><enclosure url="/new.mp3" length="1"/></item>
 <item><link><![CDATA[/old/]]></link><description><![CDATA[<link>/quoted</link>]]></description></item>
 </channel></rss>`;

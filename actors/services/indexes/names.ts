@@ -89,7 +89,9 @@ export class IndexNames {
     return this.#lines !== undefined;
   }
 
+  /** Yields those of removed files too. */
   *ids(): Generator<number> {
+    for (const [id] of this.#removed) yield id;
     for (const [id] of this.#marks) yield id;
   }
 
@@ -128,8 +130,11 @@ export class IndexNames {
     else this.#lines?.set(id, line);
   }
 
-  /** Takes over what must be remembered of the version before. Returns the ids of the files that have gone. */
-  *follow(earlier: IndexNames): Generator<void, number[]> {
+  /**
+   * Takes over what must be remembered of the version before. Returns the ids of the files that have gone. Of those, it keeps
+   * the ones with a mark, or all if they `mayMove` to another index.
+   */
+  *follow(earlier: IndexNames, mayMove = false): Generator<void, number[]> {
     // Keep the missing files of an index that has lost over half its size. It may be in a rebuild, and its files must
     // not count as new when they return.
     const isRebuilt = this.size < earlier.size / 2 && this.size + earlier.size <= FILES_MAX;
@@ -140,14 +145,14 @@ export class IndexNames {
       if (this.has(id)) continue;
       gone.push(id);
       if (isRebuilt) this.#set(id, mark, earlier.#lines?.get(id));
-      else this.#noteRemoved(id, mark);
+      else if (mark !== 0 || mayMove) this.#noteRemoved(id, mark);
     }
     for (const [id, mark] of earlier.#removed) if (!this.has(id)) this.#noteRemoved(id, mark);
     return gone;
   }
 
   #noteRemoved(id: number, mark: number): void {
-    if (mark !== 0 && this.#removed.size < REMOVED_MAX) this.#removed.set(id, mark);
+    if (this.#removed.size < REMOVED_MAX) this.#removed.set(id, mark);
   }
 
   /** Text leaves room for a remark within one part of a version. Records may need several parts. */

@@ -14,12 +14,16 @@ const ENTRIES = new Set([
   'urlset url',
   'sitemapindex sitemap',
 ]);
+const ATOM = 'http://www.w3.org/2005/Atom';
+const RSS_1 = 'http://purl.org/rss/1.0/';
 const COMPLETE_URL = /^https?:\/\//i;
 const WITHOUT_LINKS = 'none of its entries has a link';
 
 interface Element {
-  /** Without the prefix, if that is the one of the root. */
+  /** Without a prefix in the namespace of the root or of RSS, with `atom:` in that of Atom, and otherwise with `other:`. */
   readonly name: string;
+  /** The namespace of each prefix. */
+  readonly namespaces: ReadonlyMap<string, string>;
   readonly attributes: Attributes;
   readonly base: string;
   readonly isEntry: boolean;
@@ -37,21 +41,32 @@ interface Entry {
 export function feedParser(url: string): IndexParser {
   const markup = new MarkupParser({ xmlMode: true });
   const open: Element[] = [];
-  let prefix: string | undefined;
+  let rootNamespace: string | undefined;
   let entry: Entry = {};
   let hasEntries = false;
   let hasFiles = false;
 
   function opened(written: string, attributes: Attributes): void {
-    const isRoot = prefix === undefined;
-    prefix ??= written.slice(0, written.indexOf(':') + 1);
-    const name = written.startsWith(prefix) ? written.slice(prefix.length) : written;
+    const isRoot = rootNamespace === undefined;
+    const namespaces = namespacesOf(attributes, open.at(-1)?.namespaces);
+    const [, prefix = '', local = ''] = /^(?:([^:]*):)?(.*)$/s.exec(written) ?? [];
+    // A prefix that nothing declares stands for itself.
+    const namespace = namespaces.get(prefix) ?? (prefix === 'atom' ? ATOM : prefix);
+    rootNamespace ??= namespace;
+    const isOwn = namespace === rootNamespace || (prefix === '' && namespace !== ATOM) || namespace === RSS_1;
+    const name = isOwn ? local : `${namespace === ATOM ? 'atom' : 'other'}:${local}`;
     if (isRoot && !ROOTS.has(name)) throw noIndex('it is neither a feed nor a sitemap');
     const outer = open.at(-1)?.base ?? url;
     const isEntry = ENTRIES.has(`${open.at(-1)?.name} ${name}`);
     if (isEntry) entry = {};
     hasEntries ||= isEntry;
-    open.push({ name, attributes, isEntry, base: absolute(attributes['xml:base'], outer)?.href ?? outer });
+    open.push({
+      name,
+      namespaces,
+      attributes,
+      isEntry,
+      base: absolute(attributes['xml:base'], outer)?.href ?? outer,
+    });
   }
 
   function closed(text: string): Listed[] {
@@ -84,11 +99,24 @@ export function feedParser(url: string): IndexParser {
       return files;
     },
     end() {
-      if (prefix === undefined || open.length > 0) throw malformed('it is incomplete');
+      if (rootNamespace === undefined || open.length > 0) throw malformed('it is incomplete');
       if (hasEntries && !hasFiles) throw malformed(WITHOUT_LINKS);
       return [];
     },
   };
+}
+
+/** Maximum number of prefixes that count, because each element that declares one copies them. */
+const PREFIXES_MAX = 64;
+
+function namespacesOf(
+  attributes: Attributes,
+  outer: Element['namespaces'] = new Map(),
+): Element['namespaces'] {
+  const declared = Object.entries(attributes).flatMap(([name, value = '']) =>
+    name === 'xmlns' || name.startsWith('xmlns:') ? [[name.slice('xmlns:'.length), value] as const] : [],
+  );
+  return declared.length === 0 ? outer : new Map([...outer, ...declared].slice(-PREFIXES_MAX));
 }
 
 const optionalText = v.fallback(v.optional(v.string()), undefined);

@@ -97,9 +97,9 @@ export class Check {
   #remark: string | undefined;
   /** Whether an inner index may change while the watched one stays the same. */
   #hidesChanges = false;
-  /** Ids of the pages that have left a sitemap, or whose sitemap has gone. They are not new in another one. */
+  /** Ids of the pages that a sitemap has had. They are not new in another one. */
   readonly #moved = new Set<number>();
-  #hasLoadedUnnamed = false;
+  #hasLoadedKnown = false;
   /** The changed sitemaps, until it is known which of their pages have only moved. */
   readonly #waiting: (Publication & { readonly version: IndexVersion })[] = [];
 
@@ -226,7 +226,7 @@ export class Check {
       return;
     }
     const isSitemap = listed.series === undefined;
-    if (isSitemap && isNew) await this.#loadUnnamed();
+    if (isSitemap && isNew) await this.#loadKnown();
     const found = await this.#read(reading, last, stated ?? '');
     if (!found) return;
     const { files, indexes, headers } = found;
@@ -268,7 +268,8 @@ export class Check {
       chosenOf(earlier ? added : added.filter(isLast), comparison, earlier, this.#deps.storeOf(this.#site)),
     );
     const files = chosen.map((file) => this.#published(file, comparison));
-    const gone = earlier ? await this.#inSteps(names.follow(earlier)) : [];
+    const isSitemap = reading.listed !== undefined && reading.listed.series === undefined;
+    const gone = earlier ? await this.#inSteps(names.follow(earlier, isSitemap)) : [];
     if (reading.listed?.series === undefined) this.#noteMoved(gone);
     return { files, indexes, headers, remark, names: names.pack(), wasKnown: earlier !== undefined };
   }
@@ -364,12 +365,15 @@ export class Check {
     return ['', ...this.#watch.lists].some((folder) => series === `./${folder}Packages`);
   }
 
-  /** Loads the pages of the sitemaps that no index has named so far. Shops rename a sitemap with each new product. */
-  async #loadUnnamed(): Promise<void> {
-    if (this.#hasLoadedUnnamed) return;
-    this.#hasLoadedUnnamed = true;
-    for (const inner of this.#stored) {
-      if (this.#named.has(inner) || this.#moved.size >= MOVED_MAX) continue;
+  /**
+   * Loads the pages that the sitemaps have, or had lately. A page may leave one in another check than it enters the next.
+   * Those that no index has named so far come first, because shops rename a sitemap with each new product.
+   */
+  async #loadKnown(): Promise<void> {
+    if (this.#hasLoadedKnown) return;
+    this.#hasLoadedKnown = true;
+    for (const inner of new Set([...this.#stored.difference(this.#named), ...this.#stored])) {
+      if (this.#moved.size >= MOVED_MAX) return;
       const version = await this.#deps.versions.get(this.#watch.key, inner);
       const names = version && (await this.#inSteps(IndexNames.unpack(version.names)));
       this.#noteMoved(names?.ids() ?? []);
@@ -385,7 +389,7 @@ export class Check {
 
   async #finishSitemaps(): Promise<void> {
     for (const { index, files, version } of this.#waiting.splice(0)) {
-      await this.#loadUnnamed();
+      await this.#loadKnown();
       await this.#publish({ index, files: files.filter(({ key }) => !this.#moved.has(idOf(key))) });
       await this.#put(version);
     }

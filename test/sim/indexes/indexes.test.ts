@@ -202,6 +202,25 @@ describe('A watched index of indexes', () => {
     expect(world.fetched(/files/)).toEqual(['/files/a', '/files/b']);
   });
 
+  it.each([
+    ['at once', [[1, 2]]],
+    ['after it has left its own', [[1], [2]]],
+    ['before it has left its own', [[2], [1]]],
+  ])('knows a page that a new one pushes into the next sitemap, %s', async (_, checks) => {
+    const pages = (names: string) => urls('urlset', 'url', ...[...names].map((name) => `/files/${name}`));
+    const files = {
+      '/sitemap': urls('sitemapindex', 'sitemap', '/1.xml', '/2.xml'),
+      '/1.xml': pages('bcd'),
+      '/2.xml': pages('ef'),
+    };
+    world = await Publisher.start(2, { watch: ['/sitemap'], watchInterval: 10_000 }, files);
+    for (const changed of checks) {
+      for (const n of changed) world.files.set(`/${n}.xml`, pages(n === 1 ? 'abc' : 'def'));
+      await world.pass(11);
+    }
+    expect(world.fetched(/files/)).toEqual(['/files/a']);
+  });
+
   it('waits for the package list that InRelease states, and reads only lists that have changed', async () => {
     const packages = (version: number) => ({
       body: `Package: a\nArchitecture: all\nFilename: files/a_${version}.deb\n\nPackage: b\nFilename: files/b.deb\n`,
@@ -356,8 +375,8 @@ describe('The dependencies of a package', () => {
     world = await Publisher.start(1, {}, Object.fromEntries(NAMES.map(packument)));
     expect(await install()).toBeLessThan(LEVELS + 2);
     expect(world.fetched(/./)).toEqual(NAMES.flatMap((name) => [`/${name}`, `/files/${name}-1.0.0`]).sort());
-    world.pops[0]!.skewMs = 4_000_000;
     await world.pass(31);
+    world.pops[0]!.skewMs = 4_000_000;
     world.seen.length = 0;
     const startedAt = world.now;
     for (const name of NAMES) await world.get(0, `/${name}`, npm('install'));

@@ -231,6 +231,7 @@ describe('Values that are judged by their shape', () => {
     manager('', ''),
     haproxy('10.0.0.1', 'a.example|192.0.2.7, 10.0.0.9'),
     haproxy('192.0.2.7', '192.168.0.4|a.example'),
+    '[2015-05-17T10:05:03.000Z] "GET /a?b=1 HTTP/1.1" 200 - 0 5 2 1 "192.0.2.7" "curl/8" "cc21d9b0" "a.example" "10.0.2.1:80"',
   ])('reads %s', async (line) => expect(await read(line)).toEqual([ENTRY]));
 
   it('lists the fields of a refused line', async () => {

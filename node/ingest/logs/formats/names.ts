@@ -7,6 +7,7 @@ export const LOG_FORMATS = [
   'squid',
   'aws',
   'haproxy',
+  'envoy',
   'bunny',
   'lancache',
   'nginx-proxy-manager',

@@ -1,6 +1,7 @@
 import { parseAws } from './aws.ts';
 import { NOT_COMBINED, parseCombined } from './combined.ts';
 import { isClientAddress, type LogEntry, type Parse } from './entry.ts';
+import { ENVOY_LINE, parseEnvoy } from './envoy.ts';
 import { parseHaproxy } from './haproxy.ts';
 import { parseJsonLine } from './json-lines.ts';
 import { parseMapping } from './mapping.ts';
@@ -62,6 +63,7 @@ const behindPrefix =
 export const parseLine: Parse = behindPrefix((line, defaultHost) => {
   if (line.trimStart().startsWith('{')) return parseJsonLine(line, defaultHost);
   if (SQUID_LINE.test(line)) return parseSquid(line, defaultHost);
+  if (ENVOY_LINE.test(line)) return parseEnvoy(line, defaultHost);
   if (BUNNY_LINE.test(line)) return parseBunny(line, defaultHost);
   if (LANCACHE_LINE.test(line)) return parseLanCache(line, defaultHost);
   if (PROXY_MANAGER_LINE.test(line)) return parseProxyManager(line, defaultHost);
@@ -86,6 +88,7 @@ const PARSERS: Readonly<Record<NamedFormat, Parse>> = {
   squid: behindPrefix(parseSquid),
   aws: (line, host) => parseAws(line, host) ?? 'not a line of an AWS load balancer or of S3',
   haproxy: behindPrefix((line, host) => parseHaproxy(line, host) ?? 'not a line of `option httplog`'),
+  envoy: behindPrefix(parseEnvoy),
   bunny: parseBunny,
   lancache: behindPrefix(parseLanCache),
   'nginx-proxy-manager': behindPrefix(parseProxyManager),
