@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { type Command, InvalidArgumentError } from 'commander';
 import { loadConfig } from '../config/config.ts';
 import { meansService, SERVICE, SERVICE_SOURCES } from '../config/implied.ts';
-import { parseDuration, parseRate } from '../config/units.ts';
+import { parseDuration, parseRate, parseSize } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 
 /** Adds the options of commands that call a PoP, on this machine or with the operator's key. See `pop-client.ts`. */
@@ -32,6 +32,8 @@ export interface DaemonOptions {
   readonly dir?: string;
   readonly on?: string;
   readonly via?: readonly string[];
+  /** Only preloads have this option. */
+  readonly api?: string;
 }
 
 /** Returns the data directory that options, environment or configuration file set, or else that of the service. */
@@ -75,6 +77,15 @@ export function rate(text: string): number {
     return parseRate(text);
   } catch {
     throw new InvalidArgumentError('expected bytes per second, such as 250MB/s for 2 Gbit/s');
+  }
+}
+
+/** Parses a size such as `50GB` into bytes. */
+export function size(text: string): number {
+  try {
+    return parseSize(/^\d+$/.test(text) ? Number(text) : text);
+  } catch (error) {
+    throw new InvalidArgumentError((error as Error).message);
   }
 }
 

@@ -43,6 +43,8 @@ export async function withClient<T>(
   io: CommandIo,
   work: (client: RpcCaller) => Promise<T>,
 ): Promise<T> {
+  if (options.api)
+    return work((await import('./token-client.ts')).tokenClient(options.api, io.env.PRESAGE_TOKEN));
   const directory = remoteDirectory(options, io);
   if (directory === undefined) return work(rpcClient(dataDirOf(options, io)));
   const [{ openOperator }, { openLink }, { RemoteRpc }, { peerAddress }] = await Promise.all([

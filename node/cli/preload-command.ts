@@ -24,6 +24,12 @@ function addSubcommands(group: Command, io: CommandIo, exit: (code: number) => v
   const load = () => import('./preload.ts');
   const run = async <T>(options: DaemonOptions, work: (client: RpcCaller) => Promise<T>) =>
     (await import('./pop-client.ts')).withClient(options, io, work);
+  const withPop = (one: Command) =>
+    withDaemon(one).option(
+      '--api <URL>',
+      'Address in `purge.listen` of a PoP, which is called with the token in PRESAGE_TOKEN [PRESAGE_API]',
+      io.env.PRESAGE_API || undefined,
+    );
   group.usage('<LIST> [options] | <command>');
   const command = (name: string, summary: string, isDefault = false) =>
     group.command(name, { isDefault }).summary(summary).description(`${summary}.`);
@@ -33,7 +39,7 @@ function addSubcommands(group: Command, io: CommandIo, exit: (code: number) => v
   const start = command('start', 'Start a preload, or repeat one; the default', true)
     .argument(
       '<LIST>',
-      'File with URLs or lines of sha256sum, - for standard input, or the URL of such a list, an index or a single file',
+      'File with URLs or lines of sha256sum; - for standard input; the URL of such a list, an index or a single file; HOST/IMAGE:TAG; or HOST/MODEL@REVISION',
     )
     .option('--base <URL>', 'URL of the folder that the names in the file are relative to', folder)
     .option('--segments', 'Load the whole film of each HLS or DASH playlist, in all renditions')
@@ -46,21 +52,21 @@ function addSubcommands(group: Command, io: CommandIo, exit: (code: number) => v
     )
     .option('--dry-run', 'Only check storage and bandwidth; exit with 1 unless all PoPs can be in time')
     .option('--force', 'Start even if a PoP has no room');
-  withDaemon(withWait(start)).action(async (source: string, options: StartOptions) =>
+  withPop(withWait(start)).action(async (source: string, options: StartOptions) =>
     exit(await run(options, async (client) => (await load()).start(client, source, options, io))),
   );
-  withDaemon(command('list', 'List the preloads that this PoP knows')).action(
-    async (options: DaemonOptions) => (await load()).list(options, io),
+  withPop(command('list', 'List the preloads that this PoP knows')).action(async (options: DaemonOptions) =>
+    (await load()).list(options, io),
   );
-  withDaemon(withWait(ofPreload('show', 'Show which PoPs hold the files of a preload'))).action(
+  withPop(withWait(ofPreload('show', 'Show which PoPs hold the files of a preload'))).action(
     async (id: string, options: WaitOptions) =>
       exit(await run(options, async (client) => (await load()).show(client, id, options, io))),
   );
-  withDaemon(ofPreload('files', 'List the hashes that this PoP holds for a preload')).action(
+  withPop(ofPreload('files', 'List the hashes that this PoP holds for a preload')).action(
     async (id: string, options: DaemonOptions) =>
       run(options, async (client) => (await load()).files(client, id, options, io)),
   );
-  withDaemon(ofPreload('cancel', 'Stop loading and keeping the files of a preload')).action(
+  withPop(ofPreload('cancel', 'Stop loading and keeping the files of a preload')).action(
     async (id: string, options: DaemonOptions) => (await load()).cancel(id, options, io),
   );
   group.addHelpText('after', () => `\n${start.helpInformation().trimEnd()}`);

@@ -1,12 +1,19 @@
-import { createReadStream } from 'node:fs';
+import { createReadStream, existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { codeOf, PresageError } from '../../protocol/core/errors.ts';
-import { ListReader, type NamedFile } from '../../protocol/replication/preload/list.ts';
+import { ListReader, type NamedFile, WITHOUT_SCHEME } from '../../protocol/replication/preload/list.ts';
 import type { RpcCaller } from '../admin/rpc/client.ts';
 import type { Call, Result } from '../admin/rpc/methods/methods.ts';
-import { preloadCancel, preloadFiles, preloadList, preloadStart } from '../admin/rpc/methods/preload.ts';
-import { type PreloadProgress, progressText } from '../admin/rpc/results/preload.ts';
+import {
+  BATCH_MAX,
+  preloadCancel,
+  preloadFiles,
+  preloadList,
+  preloadStart,
+} from '../admin/rpc/methods/preload.ts';
+import { loadingText, progressText } from '../admin/rpc/results/preload.ts';
+import type { PreloadProgress } from '../admin/rpc/results/preload-progress.ts';
 import { unreadable } from '../config/unreadable.ts';
 import { linesOf } from '../ingest/logs/lines.ts';
 import { bytes, type CommandIo, jsonText, printable } from '../platform/terminal.ts';
@@ -36,7 +43,7 @@ export interface StartOptions extends WaitOptions {
   readonly force?: boolean;
 }
 
-/** Starts a preload of a file, of standard input (`-`) or of a URL. Returns the exit code. */
+/** Starts a preload of a file, of standard input (`-`), or of a URL, an image or a model. Returns the exit code. */
 export async function start(
   client: RpcCaller,
   source: string,
@@ -44,9 +51,9 @@ export async function start(
   io: CommandIo,
 ): Promise<number> {
   const { at, region, keep: keepMs, segments, dryRun, force } = options;
-  const list = /^https?:\/\//i.test(source)
-    ? { index: source }
-    : await upload(client, source, options.base, io);
+  const isIndex =
+    /^https?:\/\//i.test(source) || (WITHOUT_SCHEME.test(source) && !existsSync(resolve(io.cwd, source)));
+  const list = isIndex ? { index: source } : await upload(client, source, options, io);
   const result = await client.call(
     'release.start',
     { ...list, at, region, keepMs, segments, dryRun, force },
@@ -65,7 +72,7 @@ export async function start(
 async function upload(
   client: RpcCaller,
   source: string,
-  base: string | undefined,
+  { base, api }: StartOptions,
   io: CommandIo,
 ): Promise<Pick<Call<'release.start'>, 'draft' | 'files'>> {
   const reader = new ListReader(`${source}:`, base);
@@ -77,7 +84,7 @@ async function upload(
       'written',
     )) {
       for (const file of lines.flatMap((line) => reader.read(line) ?? [])) {
-        if (files.push(file) < BATCH) continue;
+        if (files.push(file) < (api ? BATCH_MAX + 1 : BATCH)) continue;
         ({ draft } = await client.call('release.upload', { draft, files }));
         files = [];
       }
@@ -136,7 +143,7 @@ async function settled(
 /** Maximum number of PoPs in a line of progress. */
 const SHOWN_MAX = 4;
 
-function lineOf({ pops, problems }: PreloadProgress): string {
+function lineOf({ pops, problems, loading = [] }: PreloadProgress): string {
   const open = pops.filter(({ state }) => state !== 'confirmed');
   const details = open
     .slice(0, SHOWN_MAX)
@@ -145,7 +152,9 @@ function lineOf({ pops, problems }: PreloadProgress): string {
         `${pop.name} ${pop.state === 'copying' ? `${pop.held}/${pop.files} (${bytes(pop.bytes)})` : pop.state}`,
     );
   const problem = problems[0] ? `; ${problems[0].reason}: ${problems[0].url}` : '';
-  return `${pops.length - open.length} of ${pops.length} confirmed: ${details.join(', ')}${problem}`;
+  const [slowest] = loading.toSorted((a, b) => b.leftMs - a.leftMs);
+  const last = slowest ? `; ${loadingText(slowest)}` : '';
+  return `${pops.length - open.length} of ${pops.length} confirmed: ${details.join(', ')}${problem}${last}`;
 }
 
 /** Shows progress on standard error: in one line that it overwrites in a terminal, and otherwise now and then. */

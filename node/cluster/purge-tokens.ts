@@ -23,6 +23,8 @@ import { clusterTokensFile, ownTokensFile, readTokens, writeTokens } from './tok
 
 /** Lets secret scanners recognize a token. */
 const PREFIX = 'presage_';
+/** No secret of a purge token has a dot. */
+const FOR_PRELOADS = `${PREFIX}preload.`;
 
 /** The other PoPs, as the tokens need them. */
 export interface TokenCluster {
@@ -68,23 +70,32 @@ export class PurgeTokens implements TokenStore {
     if (changed.length > 0) void this.cluster.spread(changed);
   }
 
-  /** Returns the token with this secret. Throws `PURGE_TOKEN`. */
-  authenticate(secret: string, now: number): PurgeToken {
+  /** Returns the token with this secret, if it is for this use. Throws `PURGE_TOKEN` or `PRELOAD_TOKEN`. */
+  authenticate(secret: string, now: number, use: 'purges' | 'preloads' = 'purges'): PurgeToken {
+    const code = use === 'purges' ? 'PURGE_TOKEN' : 'PRELOAD_TOKEN';
     // The time that a comparison of hashes takes reveals nothing about a secret.
     const found = this.#current.get(hashOf(secret));
-    if (!found || found.revokedAt !== null) throw new PresageError('PURGE_TOKEN');
+    // A release that does not know the limits of a token drops them when it writes its file.
+    if (
+      !found ||
+      found.revokedAt !== null ||
+      secret.startsWith(FOR_PRELOADS) !== (found.preloads !== undefined)
+    )
+      throw new PresageError(code);
     if (found.expiresAt !== null && found.expiresAt <= now)
-      throw new PresageError('PURGE_TOKEN', `the token ${found.name} has expired`);
+      throw new PresageError(code, `the token ${found.name} has expired`);
     if (this.#current.suspectOf(found))
-      throw new PresageError('PURGE_TOKEN', `the token ${found.name} comes from a revoked PoP`);
+      throw new PresageError(code, `the token ${found.name} comes from a revoked PoP`);
+    if ((found.preloads ? 'preloads' : 'purges') !== use)
+      throw new PresageError(code, `the token ${found.name} is not for ${use}`);
     return found;
   }
 
   /** Returns the secret of a new token, and the PoPs that know it. Throws `RPC_PARAMS` or `STORE_IO`. */
   async create(
-    fields: Pick<PurgeToken, 'name' | 'site' | 'createdAt' | 'expiresAt'>,
+    fields: Pick<PurgeToken, 'name' | 'site' | 'createdAt' | 'expiresAt' | 'preloads'>,
   ): Promise<{ secret: string; reached: readonly PopId[] }> {
-    const secret = PREFIX + randomBytes(32).toString('base64url');
+    const secret = (fields.preloads ? FOR_PRELOADS : PREFIX) + randomBytes(32).toString('base64url');
     const created = await this.#change(({ unrevoked }) => {
       // Scripts for releases without shared tokens use the same name on each PoP.
       if (unrevoked.some((token) => token.name === fields.name && isOwn(token)))
@@ -180,4 +191,8 @@ function named(tokens: TokenSet, name: string, site: string | undefined): PurgeT
 
 export const isPurgeToken = (secret: string): boolean => secret.startsWith(PREFIX);
 
-const hashOf = (secret: string): string => createHash('sha256').update(secret).digest('hex');
+/** No header can contain the zero byte, so a release that knows only purge tokens never accepts one for preloads. */
+const hashOf = (secret: string): string =>
+  createHash('sha256')
+    .update(secret.startsWith(FOR_PRELOADS) ? `\0${secret}` : secret)
+    .digest('hex');

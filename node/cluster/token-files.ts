@@ -16,6 +16,7 @@ const token = v.object({
   expiresAt: v.nullable(uint()),
   revokedAt: v.optional(v.nullable(uint()), null),
   via: v.optional(hops, []),
+  preloads: v.optional(v.object({ bytes: uint(), preloads: uint(), keepMs: uint() })),
 });
 
 const versions = v.array(v.object({ format: v.optional(uint(), 1) }));

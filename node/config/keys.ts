@@ -432,7 +432,7 @@ export const KEYS = {
   ),
   'purge.listen': optional(
     KINDS.endpoint,
-    'HTTPS address for purges with a token from `presage token create`. Without a certificate, only a loopback address with HTTP.',
+    'HTTPS address for purges and preloads with a token from `presage token create`. Without a certificate, only a loopback address with HTTP.',
   ),
   'purge.networks': key(
     KINDS.networks,

@@ -7,7 +7,7 @@ import { key16Of } from '../../protocol/core/ids.ts';
 import { sleep } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import type { AnnouncedFile } from '../../protocol/placement/replica-utility.ts';
-import type { OwnAudience } from '../../protocol/sites/audience.ts';
+import type { Audience, OwnAudience } from '../../protocol/sites/audience.ts';
 import { ASK_MS } from '../admin/rpc/methods/method.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
@@ -18,6 +18,7 @@ import { PreloadCommands } from '../http/preload/commands.ts';
 import { preloadDownloads } from '../http/preload/downloads.ts';
 import { Drafts } from '../http/preload/drafts.ts';
 import { FINDINGS } from '../http/preload/findings-table.ts';
+import { Loading } from '../http/preload/loading.ts';
 import type { PreloadParts } from '../http/preload/parts.ts';
 import type { Store } from '../storage/storage.ts';
 
@@ -27,7 +28,7 @@ const TAKEN_MIN_BYTES = 256 * 1024;
 const RETRY_MS = 1_000;
 
 interface Needs extends Pick<PreloadParts, 'sites' | 'streams' | 'peers' | 'puller'> {
-  readonly audience: OwnAudience;
+  readonly audience: OwnAudience & Pick<Audience, 'allows'>;
   readonly store: Store;
   readonly edge: Edge;
   /** Must not be called before the actors have started. */
@@ -59,6 +60,7 @@ export function wirePreloads(
     ...world,
     self: { pop: self, name, region },
     files: edge.listedFiles,
+    loading: new Loading(world.clock, pop.streams, pop.audience),
     pace: pacing(pop, world, closed.signal),
   };
   const drafts = new Drafts({

@@ -4,6 +4,8 @@ import { type LoggedPurge, PURGE_LOG_PROTOCOL } from '../../protocol/purge/inval
 import { PurgeApi } from '../admin/purge-api/api.ts';
 import { listenForPurges } from '../admin/purge-api/listener.ts';
 import { PurgeNetworks } from '../admin/purge-api/networks.ts';
+import { PreloadRoutes } from '../admin/purge-api/preloads.ts';
+import type { PreloadMethodNeeds } from '../admin/rpc/methods/preload.ts';
 import { type PurgeNeeds, purgeOrderOf } from '../admin/rpc/methods/purge.ts';
 import { type PurgesNeeds, purges } from '../admin/rpc/methods/purges.ts';
 import { purgeTogether } from '../admin/rpc/results/purge-orders.ts';
@@ -59,7 +61,12 @@ export const readPurgeTls = (config: Config) =>
  * tokens and certificates.
  */
 export async function openPurgeApi(
-  daemon: PurgeNeeds & PurgesNeeds & World & SharingNeeds & Pick<Pop, 'edge'> & { readonly config: Config },
+  daemon: PurgeNeeds &
+    PurgesNeeds &
+    PreloadMethodNeeds &
+    World &
+    SharingNeeds &
+    Pick<Pop, 'edge'> & { readonly config: Config },
   onClose: OnClose,
 ): Promise<string | undefined> {
   const { config, tokens, sites, clock, log, metrics } = daemon;
@@ -67,6 +74,7 @@ export async function openPurgeApi(
   const { signal } = new AbortController();
   const { handle, answer } = new PurgeApi({
     tokens,
+    preloads: new PreloadRoutes(daemon),
     networks: new PurgeNetworks(config.purge.networks, config.http.trusted),
     sites,
     clock,

@@ -30,6 +30,7 @@ import { type ListenerGroup, Listeners } from './listeners/listeners.ts';
 import { type FindEncoded, MemoryHits } from './memory-hits.ts';
 import type { HttpRequest, HttpResponse } from './messages/messages.ts';
 import { Stopwatch } from './messages/stopwatch.ts';
+import { HubBranches } from './misses/hub-branches.ts';
 import { Misses } from './misses/misses.ts';
 import { EarlyHints } from './prefetch/early-hints.ts';
 import { ListedFiles } from './prefetch/listed-files.ts';
@@ -169,6 +170,7 @@ export class Edge {
       cache,
       confirmations: new Confirmations(context, cache),
       misses,
+      branches: new HubBranches(context, lookup, fills),
       slices: new Slices(context, cache, fills, misses),
       delivery: new Delivery({
         via,

@@ -86,7 +86,7 @@ export class Reports {
       status,
       bytes,
       size: reply.size?.() ?? sizeOf(reply) ?? bytes,
-      source: reply.source,
+      source: sent.brokenBy ? { ...reply.source, brokenBy: sent.brokenBy } : reply.source,
       fields: reply.fields,
       content: reply.content?.(sent),
       waitMs: headAt === undefined ? undefined : headAt - startedAt,

@@ -17,6 +17,7 @@ import type { MemoryHits } from './memory-hits.ts';
 import type { ClientSocket } from './messages/messages.ts';
 import { PreparedResponse } from './messages/prepared-response.ts';
 import { during } from './messages/stopwatch.ts';
+import type { HubBranches } from './misses/hub-branches.ts';
 import type { Misses } from './misses/misses.ts';
 import type { EarlyHints } from './prefetch/early-hints.ts';
 import type { Authorizer } from './proxy/authorizer.ts';
@@ -37,6 +38,7 @@ export interface Parts {
   readonly checks: Checks;
   readonly confirmations: Confirmations;
   readonly misses: Misses;
+  readonly branches: HubBranches;
   readonly slices: Slices;
   readonly delivery: Delivery;
   readonly reports: Reports;
@@ -132,6 +134,9 @@ async function read(parts: Parts, exchange: OpenExchange): Promise<Reply> {
   const { proxy, misses, checks } = parts;
   const passed = proxy.forwardManyRanges(exchange);
   if (passed) return passed;
+  const redirecting = parts.branches.redirect(exchange);
+  const redirect = redirecting && (await redirecting);
+  if (redirect) return redirect;
 
   // 4. Look up.
   const found = await lookUp(parts, exchange);

@@ -325,6 +325,18 @@ export const ERRORS = {
     'Correct the parameter in the message. `--help` and `rpc.discover` describe all parameters.',
   ],
   RPC_METHOD: ['The method does not exist.', 'Check the spelling. `rpc.discover` lists all methods.'],
+  PRELOAD_TOKEN: [
+    'The token of a remote preload is missing, wrong, revoked or expired.',
+    'An operator creates one with `presage token create NAME --preload`. Send it as a bearer token, or put it into PRESAGE_TOKEN.',
+  ],
+  PRELOAD_SCOPE: [
+    'A token may not do this.',
+    'A token for preloads works only in its own site, and cancels only its own preloads.',
+  ],
+  PRELOAD_LIMIT: [
+    'A preload would exceed a limit of its token.',
+    'Cancel a preload with `presage preload cancel`, or ask an operator for a token with higher limits.',
+  ],
   PURGE_TOKEN: [
     'The token of a remote purge is missing, wrong, revoked or expired.',
     'Create one with `presage token create`, and send it as a bearer token or in `Fastly-Key`. If the plugin cannot, add its address to `purge.networks`.',

@@ -233,6 +233,8 @@ export interface ReplicaIndex {
   retain(file: ResourceKey): () => void;
   /** Whether a slice that is `gone` may still be read by the downloads that began before its purge. */
   isRetained(replica: Replica): boolean;
+  /** Whether a preload keeps a replica. */
+  isPreloaded(replica: Replica): boolean;
   /** Counts a use, which affects eviction and the statistics of replicated bytes. */
   touch(replica: Replica): void;
 }

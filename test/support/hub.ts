@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import { MANIFEST_TYPES } from '../../node/http/formats/listing.ts';
+import { MANIFEST_TYPES } from '../../node/http/semantics/manifest-forms.ts';
 
 const PLATFORMS = ['amd64', 'arm64', 'arm', '386', 'ppc64le', 's390x', 'riscv64', 'mips64le'];
 const OCI = 'application/vnd.oci.image';

@@ -73,6 +73,10 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
     return () => undefined;
   }
 
+  isPreloaded(): boolean {
+    return false;
+  }
+
   isRetained(): boolean {
     return false;
   }

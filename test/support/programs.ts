@@ -5,6 +5,9 @@ import { delimiter, join, resolve } from 'node:path';
 const OWN = resolve(import.meta.dirname, '../../.ci/programs');
 export const NPM_PACKAGES = join(OWN, 'node_modules');
 
+/** Returns the path of `python` with huggingface_hub, of `ollama` or of `weed`. They are not in `PATH`. */
+export const modelProgram = (name: string): string => join(OWN, 'models/bin', name);
+
 /** The search path for programs that tests run. */
 export const PATH = [join(NPM_PACKAGES, '.bin'), join(OWN, 'conda/bin'), process.env.PATH, '/usr/sbin'].join(
   delimiter,

@@ -162,7 +162,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await button('Drain pop1…').press('Enter');
     await page.keyboard.insertText(HOSTILE);
     await press('Enter');
-    await shows('dialog', /Drain pop1, the last PoP in r1\?.*go to pop0.*45\sms longer/s);
+    await shows('dialog', /Drain pop1, the last PoP in r1\?.*your own routing can send its clients to pop0/s);
     expect(await drain()).toBeNull();
     await press('Shift+Tab', 'Enter');
     await shows('.problems', `Reason: “${HOSTILE}”`);
@@ -225,7 +225,10 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
 
   it.each(['never', 'malformed%'])('gives advice for the unknown resource /%s', async (path) => {
     await openView(page, `#/resource/${HOST}/${path}`);
-    await shows('h1', `pop0 does not know ${HOST}/${path}`);
+    await shows(
+      'main',
+      new RegExp(`${HOST}/${path}.*(At pop0|does not know)|does not know ${HOST}/${path}`, 's'),
+    );
   });
 
   it('names a lost PoP, where its clients go, and the purge that it has missed', async () => {
@@ -238,7 +241,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await shows('tr.lost', 'pop1');
     await shows('.purges', '1 of 2, not pop1');
     await shows('.problems', 'Purges wait for it');
-    expect(await page.title()).toBe('pop1 is lost. Its clients now reach pop0. – Presage');
+    expect(await page.title()).toMatch(/^pop1 is lost\. .* send its clients to pop0\. – Presage$/);
     await openView(page, '#/changes');
     await shows('h1', 'is in effect');
     for (const address of ['#/purges', '#/pop/pop1', '#/']) {

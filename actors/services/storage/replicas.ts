@@ -342,6 +342,10 @@ export class ReplicaStore implements ReplicaIndex {
     return this.catalogue.retained.spares(replica);
   }
 
+  isPreloaded({ key16, variant }: Replica): boolean {
+    return this.catalogue.kept.ownersOf(variantId(key16, variantHash(variant))).length > 0;
+  }
+
   hasUnsureBytes(replica: Replica): boolean {
     return this.catalogue.validity.hasUnsureBytes(replica);
   }

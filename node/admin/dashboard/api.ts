@@ -7,9 +7,10 @@ import type { TailResult as Tail, TailQuery } from '../rpc/methods/tail.ts';
 import type { TopResult as Top } from '../rpc/methods/top.ts';
 import type { CheckResults as Checks } from '../rpc/results/checks.ts';
 import type { Gain } from '../rpc/results/gain.ts';
+import type { PreloadProgress } from '../rpc/results/preload-progress.ts';
 
 export type { OverviewProblem, PopRow } from '../rpc/methods/overview.ts';
-export type { Changes, Checks, Gain, HistoryResult, Overview, Sites, Spread, Tail, Top };
+export type { Changes, Checks, Gain, HistoryResult, Overview, PreloadProgress, Sites, Spread, Tail, Top };
 
 interface Named {
   readonly name: string;
@@ -20,6 +21,7 @@ export interface PurgeRow {
   readonly kind: 'url' | 'tag' | 'prefix' | 'site';
   readonly target: string;
   readonly soft: boolean;
+  readonly by: string;
   readonly acknowledged: readonly (Named & { readonly afterMs: number | null })[];
   readonly missing: readonly Named[];
   readonly drained: readonly Named[];
@@ -43,7 +45,16 @@ export interface Api {
   spread: { params: { resource?: string }; result: { resources: Spread[] } };
   purges: { params: { limit: number }; result: { purges: PurgeRow[]; unreachable: string[] } };
   changes: { params: Record<string, never>; result: Changes };
-  purge: { params: { url?: string; tag?: string; prefix?: string; soft: boolean }; result: unknown };
+  'release.list': {
+    params: Record<string, never>;
+    result: { releases: { id: string; state: 'active' | 'cancelled' | 'ended' }[] };
+  };
+  'release.show': { params: { id: string }; result: PreloadProgress };
+  explain: { params: { resource: string }; result: { key: string; answer: string } };
+  purge: {
+    params: { url?: string; tag?: string; prefix?: string; soft: boolean; dryRun?: boolean };
+    result: { target: string; warning?: string | undefined };
+  };
   announce: { params: { url: string; at: number; expect?: number; region?: string }; result: unknown };
   drain: { params: { pop: string; reason: string; forMs?: number; wait: false }; result: unknown };
   undrain: { params: { pop: string }; result: unknown };

@@ -1,4 +1,4 @@
-import type { ReplicationReport } from '../../../protocol/admin/monitoring/messages.ts';
+import { PARTLY, type ReplicationReport } from '../../../protocol/admin/monitoring/messages.ts';
 import { counted, span } from '../../platform/terminal.ts';
 import { listed } from '../../platform/wording.ts';
 import type { Copy } from '../rpc/methods/spread.ts';
@@ -57,5 +57,11 @@ export function answerOf(name: string, placements: readonly Placement[]): string
   if (pulling.length > 0) return `${name} is being replicated to ${namesOf(pulling)}.`;
   if (held.length === 0) return `No PoP reports a replica of ${name}.`;
   if (held.every(isExpired)) return `${name} is stored at ${namesOf(held)}, but has expired.`;
-  return `${name} is stored at ${held.length} of ${counted(placements.length, 'PoP')}, because clients requested it.`;
+  const partly = held.filter(({ report }) => report?.detail.endsWith(PARTLY));
+  const parts = listed(
+    partly.map(({ pop, report }) => `${pop.name} has ${report?.detail.slice(0, -PARTLY.length)}`),
+  );
+  if (partly.length === held.length) return `Only a part of ${name} is stored: ${parts}.`;
+  const whole = `${name} is stored at ${held.length - partly.length} of ${counted(placements.length, 'PoP')}.`;
+  return partly.length > 0 ? `${whole} ${parts}.` : whole;
 }

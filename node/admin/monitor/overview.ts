@@ -15,7 +15,7 @@ import { announcements } from './resources.ts';
 /** Builds the result of the RPC method `overview`. */
 export async function overviewOf(
   parts: MonitorParts,
-  { pops, requests: recentOf, lastHour }: MonitorSurvey,
+  { pops, requests: recentOf, sums, lastHour }: MonitorSurvey,
   placements: PlacementSource['placements'],
 ): Promise<Overview> {
   const { actors, clock, demand, identity, operator } = parts;
@@ -52,7 +52,7 @@ export async function overviewOf(
       certificateExpires,
       fallback,
       recent: recentOf(name),
-      report: report ? reportRow(parts, report) : null,
+      report: report ? reportRow(parts, report, sums(name)) : null,
     })),
     upcoming: [...ahead, ...preloads, ...reportedEvents(reports, now)]
       .sort((a, b) => a.at - b.at)
@@ -68,9 +68,9 @@ export async function overviewOf(
   };
 }
 
-function reportRow(parts: MonitorParts, report: PopReport): PopRow['report'] {
+function reportRow(parts: MonitorParts, report: PopReport, recent: PopReport['rates']): PopRow['report'] {
   const { version, startedAt, load, diskBytes, diskBudget, freeBytes, nearestMs, rates } = report;
-  const perRequest = (sum: number) => (Number.isFinite(sum / rates.requests) ? sum / rates.requests : null);
+  const perRequest = (sum: number) => (Number.isFinite(sum / recent.requests) ? sum / recent.requests : null);
   return {
     version,
     startedAt,
@@ -81,9 +81,9 @@ function reportRow(parts: MonitorParts, report: PopReport): PopRow['report'] {
     nearestMs,
     requestsPerSecond: rates.requests,
     dnsPerSecond: rates.dnsQueries,
-    waitMs: perRequest(rates.waitMs),
-    hitRatio: perRequest(rates.hits),
-    revalidatedRatio: perRequest(rates.revalidated),
+    waitMs: perRequest(recent.waitMs),
+    hitRatio: perRequest(recent.hits),
+    revalidatedRatio: perRequest(recent.revalidated),
     transfers: report.transfers.map((transfer) => ({
       ...transfer,
       ...keysOf(parts, transfer.key16),

@@ -29,7 +29,11 @@ type Needs = Pick<
 >;
 
 /** Returns all PoPs, sorted by name. */
-export function popStates(parts: Needs, members: ReadonlyMap<PopId, MonitoredPop>): MonitoredPopState[] {
+export function popStates(
+  parts: Needs,
+  members: ReadonlyMap<PopId, MonitoredPop>,
+  hasDnsClients: boolean,
+): MonitoredPopState[] {
   const { census, clock, drains, identity, network, peers } = parts;
   const connected = new Set([peers.self, ...peers.connected()]);
   const isServing = (id: PopId) => members.get(id)?.isUp === true && !drains.of(id);
@@ -40,6 +44,7 @@ export function popStates(parts: Needs, members: ReadonlyMap<PopId, MonitoredPop
       const drain = drains.of(id)?.body;
       const state = drain ? 'drained' : isUp ? 'up' : 'lost';
       const isCurrent = clock.now() < currentUntil;
+      const fallback = fallbackOf(parts, place, isServing);
       return {
         ...place,
         isUp,
@@ -52,7 +57,7 @@ export function popStates(parts: Needs, members: ReadonlyMap<PopId, MonitoredPop
         isSilent: overdueAt !== undefined && clock.now() > overdueAt,
         incompatibility: incompatibilityOf(parts, id),
         certificateExpires: certificate?.expiry ?? null,
-        fallback: fallbackOf(parts, place, isServing),
+        fallback: fallback && { ...fallback, byDns: hasDnsClients },
       };
     },
   );

@@ -9,7 +9,8 @@ import { bytes, counted, span } from '../../platform/terminal.ts';
 import { asSentence, fileName, listed } from '../../platform/wording.ts';
 import type { Overview } from '../rpc/methods/overview.ts';
 import { isExpired, type PlacementSource, readinessOf } from '../rpc/results/placements.ts';
-import { type PreloadProgress, progressOf } from '../rpc/results/preload.ts';
+import { progressOf } from '../rpc/results/preload.ts';
+import type { PreloadProgress } from '../rpc/results/preload-progress.ts';
 import type { MonitorParts } from './parts.ts';
 import type { MonitoredPopState } from './pops.ts';
 import { keyOf } from './resources.ts';
@@ -92,12 +93,10 @@ const titleOf = (key: string): string =>
 const timeOf = ({ at, revision }: Preload): number => at ?? revision;
 
 /** Names no URL, because a token that only reads may not list the files of a preload. */
-function detailOf({ files, bytes: size, pops, problems: [problem] }: PreloadProgress): string {
-  const byPop = [...Map.groupBy(pops, ({ name }) => name).values()];
-  const confirmed = byPop.filter((sites) => sites.every(({ state }) => state === 'confirmed'));
+function detailOf({ files, bytes: size, pops, summary, problems: [problem] }: PreloadProgress): string {
   const failed = Math.max(0, ...pops.map((pop) => pop.failed));
   const why = problem
     ? ` ${failed > 0 ? `${counted(failed, 'file')} failed` : 'It waits'}: ${FAILURES[problem.reason]}.`
     : '';
-  return `${counted(files, 'file')}, ${bytes(size)}. Confirmed at ${confirmed.length} of ${counted(byPop.length, 'PoP')}.${why}`;
+  return `${counted(files, 'file')}, ${bytes(size)}. Confirmed at ${summary}.${why}`;
 }

@@ -95,13 +95,18 @@ const isolation = (
   remedy: `Check the network and the clock of ${self}. Another PoP can show whether the rest of the cluster is well.`,
 });
 
+const withoutDns = (next: string): string =>
+  `No PoP has had a DNS query within an hour, so only your own routing can send its clients to ${next}.`;
+
 function loss(
   { name, region, since, fallback }: MonitoredPopState,
   consequences: readonly string[],
 ): OverviewProblem {
   const delay = fallback?.extraMs ? ` and wait ${fallback.extraMs} ms longer` : '';
   const detour = fallback
-    ? `Clients in ${region} go to ${fallback.name}${delay}.`
+    ? fallback.byDns === false
+      ? withoutDns(fallback.name)
+      : `Clients in ${region} go to ${fallback.name}${delay}.`
     : 'No other PoP is in service.';
   return {
     severity: 'lost',
@@ -189,7 +194,12 @@ export function headlineOf(
   const [is, its] = absent.length === 1 ? ['is', 'Its'] : ['are', 'Their'];
   return {
     problem: `${listed(absent.map(({ name }) => name))} ${is} ${state}.`,
-    effect: next.length > 0 ? `${its} clients now reach ${listed(next)}.` : 'No other PoP is in service.',
+    effect:
+      next.length > 0
+        ? absent[0]?.fallback?.byDns === false
+          ? withoutDns(listed(next))
+          : `${its} clients now reach ${listed(next)}.`
+        : 'No other PoP is in service.',
     before,
   };
 }

@@ -34,6 +34,7 @@ export interface MonitorSurvey {
   readonly pops: MonitoredPopState[];
   /** The requests of the last `RECENT_MS`. */
   readonly requests: ReturnType<TrafficHistory['requests']>;
+  readonly sums: ReturnType<TrafficHistory['sums']>;
   readonly lastHour: ByteTotals;
 }
 
@@ -151,7 +152,7 @@ export class Recorder implements Behavior<RecorderInput> {
   health(own: OwnHealth): ClusterHealth {
     const { identity } = this.#parts;
     const problems = [...own.problems, ...linkProblems(this.#parts, this.#members.all)];
-    const pops = popStates(this.#parts, this.#members.all).map((pop) =>
+    const pops = popStates(this.#parts, this.#members.all, this.#hasDnsClients).map((pop) =>
       pop.id === identity.self && pop.report
         ? {
             ...pop,
@@ -165,6 +166,10 @@ export class Recorder implements Behavior<RecorderInput> {
       ),
       returns: recentReturns(pops, own.now),
     };
+  }
+
+  get #hasDnsClients(): boolean {
+    return this.#history.sums(HOUR_MS, this.#recordedAt)(undefined).dnsQueries > 0;
   }
 
   get #intervalMs(): number {
@@ -198,8 +203,9 @@ export class Recorder implements Behavior<RecorderInput> {
   #survey(): MonitorSurvey {
     this.#updateMembers();
     return {
-      pops: popStates(this.#parts, this.#members.all),
+      pops: popStates(this.#parts, this.#members.all, this.#hasDnsClients),
       requests: this.#history.requests(RECENT_MS, this.#recordedAt),
+      sums: this.#history.sums(RECENT_MS, this.#recordedAt),
       lastHour: this.#history.totals(undefined, HOUR_MS, this.#recordedAt),
     };
   }

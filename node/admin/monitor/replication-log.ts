@@ -2,6 +2,7 @@ import {
   AMOUNT_MAX,
   COPY_DETAIL_MAX,
   EXPIRED,
+  PARTLY,
   PLAYABLE,
   type PopReport,
   type ReplicationReport,
@@ -11,6 +12,7 @@ import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { isSlice, type Key16 } from '../../../protocol/core/ids.ts';
 import type { PopEvent } from '../../../protocol/core/ports/events.ts';
 import { type Announcement, schemesOf } from '../../../protocol/demand/announcement.ts';
+import { bytes } from '../../platform/terminal.ts';
 import { replicatorStatus } from '../rpc/methods/actor-queries.ts';
 import type { MonitorParts } from './parts.ts';
 
@@ -96,7 +98,15 @@ export class ReplicationLog {
       isFresh
         ? ({ state: isAhead ? 'ahead' : 'held', detail } as const)
         : ({ state: 'held', detail: EXPIRED } as const);
-    if (!announced) return held(await premieres.isFresh(key16));
+    if (!announced) {
+      const { catalogue } = this.#parts.store.replicas;
+      const [file] = catalogue
+        .get(key16)
+        .flatMap((head) => catalogue.storedPartOf(head) ?? [])
+        .sort((a, b) => b.storedBytes - a.storedBytes);
+      if (!file || file.storedBytes === file.size) return held(await premieres.isFresh(key16));
+      return { state: 'held', detail: `${bytes(file.storedBytes)} of ${bytes(file.size)}${PARTLY}` };
+    }
     const { files, stored, fresh, isFilm, obstacle, needsCors } = await premieres.readiness(
       key16,
       schemesOf(announced),

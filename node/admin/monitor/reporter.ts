@@ -8,6 +8,7 @@ import {
   SENTENCE_MAX,
   SUBJECT_MAX,
 } from '../../../protocol/admin/monitoring/messages.ts';
+import { isSlice } from '../../../protocol/core/ids.ts';
 import { PROBLEMS, type Problem, problem as problemOf } from '../../../protocol/core/problems.ts';
 import { FORECAST_KINDS } from '../../../protocol/placement/replication-accounts.ts';
 import { asSentence } from '../../platform/wording.ts';
@@ -86,6 +87,7 @@ export class Reporter {
       bursts,
       transfers: puller
         .progress()
+        .filter(({ key16 }) => !isSlice(key16))
         .slice(0, ROWS_MAX)
         .map((transfer) => ({ ...transfer, sources: transfer.sources.slice(0, ROWS_MAX) })),
     };

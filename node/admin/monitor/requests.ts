@@ -77,7 +77,7 @@ export class RequestViews {
     );
     const requests = replies
       .flatMap(({ pop, reply }) =>
-        reply.requests.map(({ agent, ...request }) => ({
+        reply.requests.map(({ agent, isImpaired: _, ...request }) => ({
           pop,
           ...request,
           ...(query.agent && { agent: agent ?? null }),

@@ -160,6 +160,9 @@ export function describeFailure({ site, status, rule, code, host, entrance, chan
   return `the site ${site} fails with ${how}${change === undefined ? '' : `, since ${change}`}`;
 }
 
+export const blamesOrigin = ({ rule, code = 'ORIGIN_', host, entrance }: SiteFailure): boolean =>
+  (rule ?? host ?? entrance) === undefined && code.startsWith('ORIGIN_');
+
 function remedyOf({ rule, code, host, entrance, change }: SiteFailure): string {
   if (entrance) return entrance.remedy;
   if (host !== undefined)

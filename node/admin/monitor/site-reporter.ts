@@ -13,7 +13,7 @@ import {
 } from '../../../protocol/admin/monitoring/site-messages.ts';
 import { mainOriginsOf } from '../../../protocol/sites/origins.ts';
 import type { MonitorParts } from './parts.ts';
-import { describeFailure } from './site-failures.ts';
+import { blamesOrigin, describeFailure } from './site-failures.ts';
 
 type Needs = Pick<MonitorParts, 'clock' | 'edge' | 'failures' | 'measurements' | 'operator'>;
 
@@ -67,6 +67,7 @@ export class SiteReporter {
       operator.charters.current().sites.map((site) => [site.id, mainOriginsOf(site)]),
     );
     const ratesOf = this.#history.rates(now);
+    const sumsOf = this.#history.sums(spanMs, now);
     const known = new Set([...failing.keys(), ...[...this.#totals.keys()].reverse()]);
     const rows = [...known]
       .filter((site) => wanted === null || site === wanted)
@@ -77,7 +78,9 @@ export class SiteReporter {
           site,
           totals: valuesOf(this.#totals.get(site) ?? emptyTally()),
           rates: valuesOf(ratesOf(site)),
+          period: valuesOf(sumsOf(site)),
           isOriginFailing:
+            (failure !== undefined && blamesOrigin(failure)) ||
             measurements.latest.downSites.includes(site) ||
             (origins !== undefined && origin.conditionOf(origins) !== 'well'),
           failure: failure

@@ -70,6 +70,7 @@ export async function sitesOf(
   const reports = replies.map(({ reply }) => reply);
   return {
     sites: rows.sort(byUrgency).slice(0, limit),
+    spanMs,
     total: rows.length,
     failing: rows.filter(({ failure }) => failure).length,
     unknownHosts: merged(bySite.get(NO_SITE) ?? [], now).totals.requests,
@@ -88,6 +89,7 @@ function merged(rows: readonly PopRow[], now: number) {
   return {
     totals: countsOf(sumOf(rows.map(({ totals }) => totals))),
     rates: countsOf(sumOf(rows.map(({ rates }) => rates))),
+    period: countsOf(sumOf(rows.map(({ period = [] }) => period))),
     originFailsAt: rows.filter(({ isOriginFailing }) => isOriginFailing).map(({ pop }) => pop),
     failure: oldest
       ? { what: oldest.what, since: now - oldest.ageMs, pops: failures.map(({ pop }) => pop) }

@@ -18,6 +18,7 @@ import type { PurgeWish } from '../rpc/methods/purge.ts';
 import type { PurgeOptions, PurgeOrder, PurgeOutcome } from '../rpc/results/purge-orders.ts';
 import { readFastlyPurge } from './fastly.ts';
 import type { PurgeNetworks } from './networks.ts';
+import { isForPreloads, type PreloadRoutes, type PreloadToken } from './preloads.ts';
 import { headersOf, type RemoteRequest, secretOf } from './request.ts';
 import { readVarnishPurge } from './varnish.ts';
 
@@ -38,6 +39,8 @@ const BODY_BYTES_MAX = 512 * 1024;
 const WAIT_MS = 3_000;
 /** The burst holds the keys of a shop that has changed all its products. Plugins do not repeat a refused purge. */
 const RATE = { perSecond: 50, burst: 16_384 };
+/** What a call about preloads takes from that rate. */
+const PRELOAD_CALL_COST = 2;
 const BUCKETS_MAX = 1_024;
 const LOG_RATE = { perSecond: 0.1, burst: 10 };
 
@@ -46,6 +49,12 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
   HTTP_MALFORMED: 400,
   HTTP_TOO_LARGE: 400,
   RESOURCE_UNKNOWN: 400,
+  INPUT_MALFORMED: 400,
+  INPUT_UNREADABLE: 400,
+  PRELOAD_TOKEN: 401,
+  PRELOAD_SCOPE: 403,
+  PRELOAD_LIMIT: 403,
+  RELEASE_UNKNOWN: 404,
   PURGE_TOKEN: 401,
   PURGE_SCOPE: 403,
   HTTP_UNKNOWN_SITE: 403,
@@ -62,6 +71,7 @@ const EXTRA_HEADERS: Readonly<Record<number, Fields>> = {
 export interface PurgeApiDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
   readonly tokens: Pick<PurgeTokens, 'authenticate'>;
   readonly networks: PurgeNetworks;
+  readonly preloads: Pick<PreloadRoutes, 'reply'>;
   readonly sites: Sites<Pick<Site, 'id' | 'hosts'>>;
   orderOf(wish: PurgeWish): Promise<PurgeOrder>;
   purge(orders: readonly PurgeOrder[], options: PurgeOptions): Promise<PurgeOutcome>;
@@ -110,7 +120,12 @@ export class PurgeApi {
   readonly handle = (message: IncomingMessage, response: ServerResponse): void => {
     const request = requestOf(message, message.socket.localPort);
     const isVarnish = PURGE_METHODS.has(request.method);
-    this.#responseTo(request, isVarnish ? this.#varnish(request) : this.#fastly(request, message))
+    const reply = isVarnish
+      ? this.#varnish(request)
+      : isForPreloads(request)
+        ? this.#preload(request, message, response)
+        : this.#fastly(request, message);
+    this.#responseTo(request, reply)
       .then(({ status, fields, text = '' }) => {
         // The body of a refused request may be unread.
         if (status >= 400) response.shouldKeepAlive = false;
@@ -167,6 +182,18 @@ export class PurgeApi {
     if (!order) return { status: 200, body: await this.#query(request, sender), expiresAt };
     const calls = order.selectors.map((selector) => ({ ...selector, soft: order.soft, site }));
     return { ...replyTo(request, await this.#purge(calls, sender), order.bulk), expiresAt };
+  }
+
+  async #preload(request: RemoteRequest, message: IncomingMessage, response: ServerResponse): Promise<Reply> {
+    const { tokens, clock, preloads } = this.#deps;
+    const authenticate = () =>
+      tokens.authenticate(secretOf(request.headers), clock.now(), 'preloads') as PreloadToken;
+    const { name, site, expiresAt } = authenticate();
+    // Each call involves every PoP.
+    this.#charge({ name: `token ${name}`, site }, PRELOAD_CALL_COST);
+    const closed = new AbortController();
+    response.once('close', () => closed.abort());
+    return { ...(await preloads.reply(request, message, authenticate, closed.signal)), expiresAt };
   }
 
   /** Throws `PURGE_TOKEN`. */
@@ -235,19 +262,27 @@ export class PurgeApi {
     throw new PresageError('PURGE_RATE');
   }
 
-  #refusal(error: PresageError, { method, target, headers, address, port }: RemoteRequest): Reply {
+  #refusal(error: PresageError, request: RemoteRequest): Reply {
+    const { method, target, headers, address, port } = request;
+    const isPreload = !PURGE_METHODS.has(method) && isForPreloads(request);
     const { clock, log, metrics } = this.#deps;
     const { code } = error;
     metrics.count('errors_total', { code });
     // Most plugins ignore the response, so only the log tells the operator that content was not purged.
-    if (this.#logBudgets[code === 'PURGE_TOKEN' ? 'unauthenticated' : 'senders'].take(clock.monotonic())) {
+    if (this.#logBudgets[code.endsWith('_TOKEN') ? 'unauthenticated' : 'senders'].take(clock.monotonic())) {
       const [host, path] = [headers.get('host')?.slice(0, 255), target.split('?', 1)[0]?.slice(0, 255)];
-      log.warn('a remote purge was refused', { address, method, host, path, error });
+      log.warn(isPreload ? 'a remote preload was refused' : 'a remote purge was refused', {
+        address,
+        method,
+        host,
+        path,
+        error,
+      });
     }
     const isVisitor = code === 'PURGE_TOKEN' && port === undefined && !isPurgeToken(secretOf(headers));
     const message = code === 'INTERNAL' ? 'internal error' : error.message;
-    // The remedy of this case may list the hosts of other sites.
-    const [, remedy] = ERRORS[code];
+    // The remedy of a purge may list the hosts of other sites.
+    const remedy = isPreload && code !== 'INTERNAL' ? error.remedy : ERRORS[code][1];
     return {
       status: isVisitor ? 405 : (STATUS[code] ?? 503),
       // Fastly's plugins show `msg`.

@@ -1,6 +1,7 @@
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
+import { isCloudflareCookie } from '../../../protocol/sites/cloudflare-cookies.ts';
 import { isNamed, pairOf } from '../../../protocol/sites/conditions.ts';
-import { cookiesIn } from '../../../protocol/sites/cookies.ts';
+import { cookiesIn, readingsOfCookie } from '../../../protocol/sites/cookies.ts';
 import { keptCookies } from '../../../protocol/sites/keying.ts';
 
 /** Returns header lines without those that `requestHeaders` replaces or removes. They must not select a variant. */
@@ -48,4 +49,11 @@ export const parametersOf = (target: string): string[] =>
 export function withKeyedCookies(raw: readonly string[], names: readonly string[]): readonly string[] {
   const cookies = names.length > 0 ? cookieLineIn(raw) : '';
   return withCookieLine(raw, cookies && keptCookies(cookies, names));
+}
+
+export function withoutCloudflareCookies(raw: readonly string[]): readonly string[] {
+  const cookies = cookieLineIn(raw).split(';');
+  // An origin could find a further cookie after a comma or a blank.
+  const kept = cookies.filter((cookie) => !isCloudflareCookie(cookie) || readingsOfCookie(cookie).length > 1);
+  return kept.length === cookies.length ? raw : withCookieLine(raw, kept.join(';').trim());
 }

@@ -1,3 +1,4 @@
+import type { ErrorCode } from '../../../protocol/core/errors.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Extent, Piece } from '../../../protocol/core/ports/extents.ts';
@@ -70,6 +71,8 @@ export interface Sent {
   readonly bytes: number;
   /** Whether the response was neither cut nor abandoned. */
   readonly isComplete: boolean;
+  /** Why the body was cut, unless its client has left. */
+  readonly brokenBy?: ErrorCode | undefined;
   /** Time at which the head was written, monotonic ms. */
   readonly headAt: number | undefined;
 }

@@ -52,6 +52,8 @@ export interface Source {
   readonly isOverflow?: true;
   /** Set if the reply is an error of this PoP. */
   readonly error?: ErrorCode;
+  /** Set once the body has failed after its first byte. */
+  readonly brokenBy?: ErrorCode;
 }
 
 export const hitOn = (stored: StoredResponse): Source => ({

@@ -241,9 +241,10 @@ export class Delivery {
 
   #cut(response: HttpResponse, sent: Sent, failure: unknown): Sent | Unsent {
     if (!response.headersSent || failure instanceof Handover) return { failure, headAt: sent.headAt };
-    if (!response.destroyed) this.#deps.metrics.count('edge_cut_total', { code: codeOf(failure) });
+    if (response.destroyed) return sent;
+    this.#deps.metrics.count('edge_cut_total', { code: codeOf(failure) });
     response.destroy();
-    return sent;
+    return { ...sent, brokenBy: codeOf(failure) };
   }
 
   /** Returns the form and the part of a reply that its client has asked for. */

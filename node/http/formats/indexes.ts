@@ -1,16 +1,9 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { peek } from '../../platform/peek.ts';
 import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
+import { MANIFEST_TYPES } from '../semantics/manifest-forms.ts';
 import { isManifest } from '../semantics/named-content.ts';
-import {
-  INDEX_STEP,
-  type IndexParser,
-  type Listed,
-  MANIFEST_TYPES,
-  malformed,
-  noIndex,
-  type Probe,
-} from './listing.ts';
+import { INDEX_STEP, type IndexParser, type Listed, malformed, noIndex, type Probe } from './listing.ts';
 import { isProjectPage, repositoryParser } from './repositories.ts';
 import { type Body, decompressed } from './text.ts';
 

@@ -59,14 +59,6 @@ export const INDEX_STEP = 8_192;
 export const UNCODED: Fields = [['accept-encoding', 'identity']];
 export const GZIPPED: Fields = [['accept-encoding', 'gzip']];
 
-/** The value of Accept for a manifest. */
-export const MANIFEST_TYPES = [
-  'application/vnd.oci.image.index.v1+json',
-  'application/vnd.oci.image.manifest.v1+json',
-  'application/vnd.docker.distribution.manifest.list.v2+json',
-  'application/vnd.docker.distribution.manifest.v2+json',
-].join(', ');
-
 /** Longer lines and references are cut, characters. What is left of a URL is still too long, and is reported. */
 const LINE_MAX = 2 * TARGET_MAX;
 

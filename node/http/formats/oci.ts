@@ -1,6 +1,7 @@
 import * as v from 'valibot';
+import { MANIFEST_TYPES } from '../semantics/manifest-forms.ts';
 import { jsonParser } from './json.ts';
-import { hashOf, type IndexParser, listed, MANIFEST_TYPES, malformed, parsedInSteps } from './listing.ts';
+import { hashOf, type IndexParser, listed, malformed, parsedInSteps } from './listing.ts';
 import type { Outline } from './outline.ts';
 
 const GZIP = ['accept-encoding', 'gzip'] as const;

@@ -1,3 +1,4 @@
+import { hubListingAt } from '../semantics/hub-paths.ts';
 import type { IndexParser } from './listing.ts';
 
 /** Whether a path is that of a project in a Python package index with the usual base. */
@@ -10,6 +11,8 @@ const linksToPackages = (path: string, start: string): boolean =>
 /** Returns the parser for the index of a package repository, by its URL and the start of its text. */
 export async function repositoryParser(url: string, start: string): Promise<IndexParser | undefined> {
   const { pathname } = new URL(url);
+  const listing = /^[{[]/.test(start) ? hubListingAt(url) : undefined;
+  if (listing) return (await import('./hub.ts')).hubParser(listing);
   if (pathname.endsWith('/repomd.xml')) return (await import('./rpm.ts')).repomdParser(url);
   if (pathname.endsWith('/maven-metadata.xml')) return (await import('./maven.ts')).metadataParser(url);
   if (/repodata\.json(?:\.\w+)?$/.test(pathname)) return (await import('./conda.ts')).repodataParser(url);

@@ -1,13 +1,15 @@
 import { NO_TRACER, type Tracer } from '../../../protocol/core/ports/tracer.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
+import { disregardsCloudflare, isCloudflareCookie } from '../../../protocol/sites/cloudflare-cookies.ts';
 import { type Io, systemIo } from '../../platform/io.ts';
 import { during } from '../messages/stopwatch.ts';
-import { routed } from './attempt.ts';
+import { type Routed, routed, type Send } from './attempt.ts';
 import { ServerConnections } from './connections.ts';
 import { withCredentials } from './credentials.ts';
 import { Failover } from './failover.ts';
 import { withFileHosts } from './file-hosts.ts';
 import { OriginHealth } from './health.ts';
+import { withHub } from './hub.ts';
 import { withClientLocations } from './locations.ts';
 import { ORIGIN_DEFAULTS, type OriginOptions } from './options.ts';
 import type { OriginClient } from './origin.ts';
@@ -37,13 +39,15 @@ export function createOrigin(given: Partial<OriginOptions>, deps: OriginDeps): O
   } = deps;
   const connections = new ServerConnections(options, deps, io, openProxy(options.proxy, deps.secrets));
   const signed = withCredentials(secrets, clock, traced(tracer, connections.fetch));
-  const followed = withClientLocations(new Redirects(clock, withoutRefusedPurpose(clock, signed)).fetch);
+  const followed = withClientLocations(
+    withHub(new Redirects(clock, withoutRefusedPurpose(clock, signed)).fetch),
+  );
   const resumed = resuming(
     clock,
     options.responseTimeoutMs,
     new Failover(health, deps, followed, options.responseTimeoutMs).fetch,
   );
-  const fetch = withFileHosts(resumed);
+  const fetch = withoutCloudflareCookies(withFileHosts(resumed));
   return {
     fetch: async (request) => during(request.stopwatch, 'origin', fetch(routed(request))),
     conditionOf: (origins) => health.conditionOf(origins),
@@ -55,3 +59,15 @@ export function createOrigin(given: Partial<OriginOptions>, deps: OriginDeps): O
     close: () => connections.close(),
   };
 }
+
+const withoutCloudflareCookies =
+  (send: Send<Routed>): Send<Routed> =>
+  (request) =>
+    disregardsCloudflare(request.site, request.settings)
+      ? send(request).then((response) => ({
+          ...response,
+          headers: response.headers.filter(
+            ([name, value]) => name !== 'set-cookie' || !isCloudflareCookie(value),
+          ),
+        }))
+      : send(request);

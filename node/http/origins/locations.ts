@@ -6,10 +6,11 @@ import {
   originTargetOf,
   withoutQuery,
 } from '../../../protocol/sites/effective-rules.ts';
-import { withFolder } from '../../../protocol/sites/folders.ts';
+import { presetOf, withFolder } from '../../../protocol/sites/folders.ts';
 import { escapeBytes, hostName, requestedTarget, VERBATIM } from '../../../protocol/sites/key.ts';
 import { pathBeforeRewrite } from '../../../protocol/sites/rewrites.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
+import { HUB_PRESET } from '../semantics/hub-paths.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
 import { type Attempt, isRepeatable, type Send, withField } from './attempt.ts';
 
@@ -34,7 +35,7 @@ const OF_PATHS = new Map<string, Translation>([
   // Browsers accept a `__Host-` cookie only with the path `/`.
   ['set-cookie', (value, attempt) => (/^\s*__host-/i.test(value) ? value : withCookiePath(value, attempt))],
 ]);
-/** A registry links to the next page of a list, and ECR does so with its own host. */
+/** A registry or a hub links to the next page of a list, and some do so with their own host. */
 const OF_REGISTRIES = new Map<string, Translation>([...OF_PATHS, ['link', within(LINKED, clientReference)]]);
 
 /** Translates the URLs in headers between the client's address and paths, and those of the origin. */
@@ -65,7 +66,9 @@ const movesPaths = ({ basePath, settings }: Attempt): boolean =>
   basePath !== '' || settings.rewrite !== undefined || settings.folder !== undefined;
 
 function translationsFor(attempt: Attempt): ReadonlyMap<string, Translation> {
-  if (attempt.settings.originAuth?.kind === 'registry') return OF_REGISTRIES;
+  const { site, settings } = attempt;
+  if (settings.originAuth?.kind === 'registry' || presetOf(site, settings) === HUB_PRESET)
+    return OF_REGISTRIES;
   return movesPaths(attempt) ? OF_PATHS : OF_LOCATIONS;
 }
 

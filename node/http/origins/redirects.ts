@@ -30,10 +30,13 @@ export const OF_HOST: ReadonlySet<string> = new Set([
   'www-authenticate',
 ]);
 
+/** Fields with which a redirect describes the file. The digests of RFC 9530 would be those of its own body. */
+const OF_FILE = /^(?:x-repo-commit|x-linked-(?:etag|size)|docker-content-digest|x-checksum-\w+|digest)$/;
+
 /** The end of a chain of redirects. */
 interface Target {
   readonly url: URL;
-  /** The headers of the origin's own redirect. */
+  /** The headers of the origin's own redirect, and what its later ones say about the file. */
   readonly redirect: Fields;
 }
 
@@ -64,7 +67,7 @@ export class Redirects {
       if (response) discard(response);
     }
     let response = await this.#send(attempt);
-    const redirect = response.headers;
+    let redirect = response.headers;
     let url = new URL(attempt.server.url + attempt.path);
     for (let hops = 0; ; hops++) {
       const next = targetOf(response, url);
@@ -76,6 +79,8 @@ export class Redirects {
         return combined(attempt, { url, redirect }, next ? redirectingTo(next, response) : response);
       }
       discard(response);
+      if (hops > 0 && isOrigin(attempt, url))
+        redirect = [...redirect, ...describing(response.headers, redirect)];
       if (hops === HOPS_MAX) throw new PresageError('ORIGIN_REDIRECT', `more than ${HOPS_MAX} redirects`);
       response = await this.#hop(attempt, next, isOrigin(attempt, url));
       url = next;
@@ -187,7 +192,8 @@ function combined(attempt: Attempt, { url, redirect }: Target, response: OriginR
   const carried = redirect.filter(
     ([name]) => name === 'vary' || name === 'set-cookie' || SURROGATE_KEY_FIELDS.includes(name),
   );
-  const headers = [...own, ...policy, ...carried];
+  const described = response.status < 300 || response.status === 304 ? describing(redirect, own) : [];
+  const headers = [...own, ...policy, ...carried, ...described];
   const { directives } = cacheControlOf(response.headers);
   const isPersonal =
     directives.has('no-store') ||
@@ -195,6 +201,9 @@ function combined(attempt: Attempt, { url, redirect }: Target, response: OriginR
     (policy.length === 0 && isIdentified(attempt));
   return { ...response, headers: isPersonal && !isRefused(headers) ? markPrivate(headers) : headers };
 }
+
+const describing = (redirect: Fields, known: Fields): Fields =>
+  redirect.filter(([name]) => OF_FILE.test(name) && firstOf(known, name) === undefined);
 
 /**
  * Whether the origin has only chosen a mirror, for a file whose lifetime the operator decides. Such a redirect is private

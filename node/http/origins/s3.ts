@@ -125,7 +125,9 @@ export class Buckets {
           this.#clock.now(),
         )
       : [];
-    const headers = [...attempt.headers.filter(([name]) => !OF_STORAGE.test(name)), ...signature];
+    // SeaweedFS would check the signature against the forwarded host.
+    const isSent = (name: string) => !OF_STORAGE.test(name) && !(secret && name === 'x-forwarded-host');
+    const headers = [...attempt.headers.filter(([name]) => isSent(name)), ...signature];
     const response = await this.#send({ ...attempt, path, headers });
     if (firstOf(response.headers, 'server') === 'AmazonS3') this.#ofAws.add(attempt.server.url);
     return response;

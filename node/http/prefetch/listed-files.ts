@@ -15,6 +15,7 @@ import {
   sliceCount,
   sliceKey,
 } from '../../../protocol/core/slices.ts';
+import { isShareable } from '../../../protocol/replication/messages.ts';
 import { algorithmOf } from '../../../protocol/replication/preload/preload.ts';
 import { failure, type PreloadFailure } from '../../../protocol/replication/preload/progress.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
@@ -267,10 +268,27 @@ export class ListedFiles {
     };
   }
 
+  /** Yields the first `bytes` of a file from the origin, without storing them. Throws if the origin fails. */
+  async *sample(file: FileOfSite, bytes: number, signal: AbortSignal): AsyncGenerator<Buffer> {
+    const { resolved, path, headers } = this.#requestFor(file);
+    const { status, body } = await this.#context.deps.origin.fetch({
+      ...underRules(resolved, path, [...headers, ['range', `bytes=0-${bytes - 1}`]]),
+      method: 'GET',
+      network: OWN_NETWORK,
+      isDispensable: true,
+      signal,
+    });
+    try {
+      if (status === 200 || status === 206) yield* body;
+    } finally {
+      body.destroy();
+    }
+  }
+
   /** Returns the current content of an index from the origin, and stores it if it can. Throws unless that is a success. */
   async open(
     file: FileOfSite,
-  ): Promise<{ headers: Fields; body: AsyncIterable<Uint8Array>; isReusable: boolean }> {
+  ): Promise<{ headers: Fields; body: AsyncIterable<Uint8Array>; isStored: boolean }> {
     const held = (await this.find(file))?.stored;
     const done = new AbortController();
     const request = fillFor(
@@ -297,7 +315,7 @@ export class ListedFiles {
     if (outcome.kind === 'failed') throw outcome.error;
     if (outcome.kind === 'uncacheable') {
       const { status, headers, body } = outcome.response;
-      if (status === 200) return { headers, body, isReusable: false };
+      if (status === 200) return { headers, body, isStored: false };
       body.destroy();
       throw unreadable(status);
     }
@@ -317,7 +335,11 @@ export class ListedFiles {
         if (own && !own.attendance) void own.giveWay();
       }
     }
-    return { headers: stored.headers, body: body(), isReusable: stored.isReusable };
+    return {
+      headers: stored.headers,
+      body: body(),
+      isStored: !stored.isParticular && isShareable(stored.headers),
+    };
   }
 
   #fillFor(
@@ -326,7 +348,10 @@ export class ListedFiles {
     stored?: StoredResponse,
   ): FillRequest {
     const details = { stored, source: 'plan', replication: { pace }, skipsPeers: !askPeers, parent } as const;
-    return fillFor('release', { ...this.#requestFor(file), requester }, details);
+    // Of a file that may have a twin here, only the head is requested.
+    const isSliced =
+      file.hash !== undefined && this.#fills.slicer.proofs.of(file.site.id, file.hash) !== undefined;
+    return fillFor('release', { ...this.#requestFor(file), requester }, { ...details, isSliced });
   }
 
   #requestFor({ site, key, isHttps, accept, acceptEncoding }: FileOfSite): SharedRequest {

@@ -9,6 +9,8 @@ import { isLacking, type Listed, type Probe } from '../formats/listing.ts';
 import { decompressed } from '../formats/text.ts';
 import type { ListedFiles } from '../prefetch/listed-files.ts';
 import { codingOf, firstOf } from '../semantics/fields.ts';
+import { hubListingAt } from '../semantics/hub-paths.ts';
+import { digestOf, isManifest, namedHashOf, withDigest } from '../semantics/named-content.ts';
 import type { LocatedFile, PreloadDraft, Stated } from './drafts.ts';
 
 /** Maximum number of indexes that one preload reads, such as the sitemaps of a sitemap index. */
@@ -22,6 +24,8 @@ export interface IndexDeps {
   locate(url: string): LocatedFile;
   /** Whether the caller reads playlists; see `addFilms`. */
   readonly takesFilms?: boolean;
+  /** Whether the caller must learn nothing that was fetched. A preload passes the rules that keep clients out. */
+  readonly isDiscreet?: boolean;
 }
 
 type Named = Pick<Listed, 'url' | 'isIndex' | 'isOptional'> &
@@ -80,10 +84,28 @@ export async function addIndex(
         : 'Check the URL. docs/guides/events.md#preload-files lists the formats that Presage reads. To load only this file, pass its URL to `presage preload -`.';
       const ofInput = skipped.films > films ? SEGMENTS_REMEDY : usual;
       const remedy = code.startsWith('INPUT_') ? ofInput : data.remedy;
-      throw new PresageError(code, `${named.url}: ${message}`, { remedy }, error);
+      const shown = deps.isDiscreet ? `${url}: ${discreet(error).message}` : `${named.url}: ${message}`;
+      throw new PresageError(
+        code,
+        shown,
+        { remedy: deps.isDiscreet && !code.startsWith('INPUT_') ? undefined : remedy },
+        error,
+      );
     }
   }
   return skipped;
+}
+
+/** Returns an error without the text that may have come from a response. */
+export function discreet(error: unknown): PresageError {
+  const { code, message, data } = coded(error, 'INPUT_MALFORMED');
+  if (typeof data.status === 'number' && code === 'INPUT_UNREADABLE')
+    return new PresageError(code, `the origin responds with status ${data.status}`);
+  const line = /^line \d+: [^:]+/.exec(message)?.[0];
+  return new PresageError(
+    code,
+    line ?? (code === 'INPUT_MALFORMED' ? 'it is no valid list or index' : undefined),
+  );
 }
 
 const baseOf = ({ scheme = 'http', host, target }: LocatedFile): string => `${scheme}://${host}${target}`;
@@ -111,7 +133,7 @@ async function* filesOf(
   skipped: Skipped,
   signal: AbortSignal,
 ): AsyncGenerator<Named> {
-  const { index, url, headers, body, isReusable } = await open(draft, named, deps);
+  const { index, url, headers, body, isStored: isKept } = await open(draft, named, deps);
   async function* decoded() {
     yield* decompressed(body, codingOf(headers));
   }
@@ -126,7 +148,8 @@ async function* filesOf(
   }
   if (isPlaylist) skipped.films += 1;
   if (isList(head.toString('utf8', 0, START_BYTES))) {
-    const reader = new ListReader('line ', url);
+    // Any word is a relative URL, and would come back in the list of the preload's files.
+    const reader = new ListReader('line ', url, !deps.isDiscreet);
     for await (const lines of linesOf(whole, 'raw')) yield* lines.flatMap((line) => reader.read(line) ?? []);
     return;
   }
@@ -135,10 +158,16 @@ async function* filesOf(
   const type = headers.filter(([name]) => name === 'content-type');
   for await (const listed of readIndex(url, type, whole, probe)) {
     // Add the index only once it lists a file. It might be no index, which clients request with other headers.
-    if (isReusable && listed.length > 0) draft.add(index);
+    if (isKept && listed.length > 0) draft.add(index);
     yield* listed.filter(({ choice }) => choice !== 'other').map(namedOf);
   }
-  if (isReusable) draft.add(index);
+  if (isKept) draft.add(index);
+  // Clients resolve a tag, and then request the manifest by its digest.
+  const digest = isManifest(url) && !namedHashOf(url) && digestOf(headers);
+  if (digest && isKept)
+    yield { url: withDigest(url, digest), accept: index.accept, hash: digest.split(':')[1] };
+  const next = hubListingAt(url) && /<([^>]+)>\s*;\s*rel="?next/.exec(firstOf(headers, 'link') ?? '')?.[1];
+  if (next) yield { url: new URL(next, url).href, isIndex: true };
 }
 
 const namedOf = ({ hash, fields = [], fallbacks = [], ...file }: Listed): Named => ({

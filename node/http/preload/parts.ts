@@ -7,6 +7,7 @@ import type { Puller } from '../../p2p/replication/puller.ts';
 import type { Store } from '../../storage/storage.ts';
 import type { Pace } from '../fills/fill.ts';
 import type { ListedFiles } from '../prefetch/listed-files.ts';
+import type { Loading } from './loading.ts';
 
 /** The parts of a PoP that the downloads and the commands of preloads use. */
 export interface PreloadParts extends Pick<World, 'clock' | 'demand' | 'random'> {
@@ -19,5 +20,5 @@ export interface PreloadParts extends Pick<World, 'clock' | 'demand' | 'random'>
   readonly files: ListedFiles;
   /** Shares the bandwidth with all other replication. Never rejects. */
   readonly pace: Pace;
-  /** Returns another PoP if it has a valid certificate. */
+  readonly loading: Loading;
 }

@@ -1,4 +1,6 @@
+import { key16Of } from '../../../protocol/core/ids.ts';
 import { forEachOf } from '../../../protocol/core/ports/waiting.ts';
+import { WHOLE_BYTES_MAX } from '../../../protocol/core/slices.ts';
 import type { PreloadFailure } from '../../../protocol/replication/preload/progress.ts';
 import type { DraftedFile } from './drafts.ts';
 import type { PreloadParts } from './parts.ts';
@@ -62,4 +64,45 @@ export async function survey(
     estimated: unknown.length - sizes.size,
     failures,
   };
+}
+
+/** The origin's speed is measured with so many of the largest files, for at most this time, real ms, or this many bytes of each. */
+const SAMPLE = { files: 4, ms: 1_000, bytes: 8 * 1024 * 1024 };
+/** Bytes below which a sample shows only round trips. */
+const SAMPLED_MIN_BYTES = 1024 * 1024;
+
+/** Returns the time in which the origin can send the files that no PoP has, ms; undefined if that cannot be measured. */
+export async function originMsFor(
+  { files, clock, store, peers }: Pick<PreloadParts, 'files' | 'clock' | 'store' | 'peers'>,
+  listed: readonly DraftedFile[],
+  sizeOf: PreloadSurvey['sizeOf'],
+): Promise<number | undefined> {
+  const { replicas } = store;
+  const lacking = listed.filter(({ key, site }) => {
+    const key16 = key16Of(key, site.secret);
+    return !replicas.catalogue.has(key16) && replicas.holders(key16, peers.connected()).length === 0;
+  });
+  // Of a sliced file, a PoP may have only the head, as after it was read as an index.
+  const wanted = [...new Set([...lacking, ...listed.filter((file) => sizeOf(file) > WHOLE_BYTES_MAX)])];
+  const total = wanted.reduce((sum, file) => sum + sizeOf(file), 0);
+  if (total < SAMPLED_MIN_BYTES) return 0;
+  const largest = wanted.sort((a, b) => sizeOf(b) - sizeOf(a)).slice(0, SAMPLE.files);
+  const ended = new AbortController();
+  let [bytes, firstAt, lastAt] = [0, Number.NaN, 0];
+  let cancelTimer = clock.after(SURVEY_MS, () => ended.abort());
+  const read = async (file: DraftedFile) => {
+    let own = 0;
+    for await (const { length } of files.sample(file, SAMPLE.bytes, AbortSignal.any([ended.signal]))) {
+      if (bytes === 0) {
+        firstAt = clock.monotonic();
+        cancelTimer();
+        cancelTimer = clock.after(SAMPLE.ms, () => ended.abort());
+      }
+      [bytes, own, lastAt] = [bytes + length, own + length, clock.monotonic()];
+      if (own >= SAMPLE.bytes || ended.signal.aborted) break;
+    }
+  };
+  await Promise.allSettled(largest.filter((file) => sizeOf(file) >= SAMPLED_MIN_BYTES).map(read));
+  cancelTimer();
+  return lastAt >= firstAt ? Math.round((total * (lastAt - firstAt)) / bytes) : undefined;
 }

@@ -14,6 +14,7 @@ import type { StoredResponse } from '../cache/stored-response.ts';
 import { isPlaylist } from '../prefetch/film.ts';
 import { downloader, type Fetching, failureOf, type Hashes, slicesOf } from '../prefetch/listed-files.ts';
 import { namedHashOf, requiredHashOf } from '../semantics/named-content.ts';
+import { preferredValidator } from '../semantics/validators.ts';
 import type { PreloadParts } from './parts.ts';
 
 /** Slices of one file that are looked up or pulled concurrently. */
@@ -32,6 +33,8 @@ export const failed = (why: PreloadFailure): VerificationOutcome => ({
   held: undefined,
   failure: why,
 });
+
+const namesHash = ({ hash, key }: FileOfSite): boolean => (hash ?? namedHashOf(key)) !== undefined;
 
 /** Yields the slices of a file in order. Undefined stands for one that cannot be provided. */
 type Slices = (file: SlicedFile) => AsyncIterable<Replica | undefined>;
@@ -70,10 +73,10 @@ export class VerifiedPreloads {
     if (held) this.#hashes.set(held.contents, { sha256: held.sha256, listed: listed ?? held.sha256 });
   }
 
-  /** Verifies what is stored. Returns undefined if the file is missing, incomplete, purged or due for renewal. */
+  /** Verifies what is stored. Returns undefined if the file is missing, incomplete, purged, unconfirmed or due for renewal. */
   async inStore(file: FileOfSite): Promise<VerificationOutcome | undefined> {
     const stored = await this.#valid(file);
-    return stored && !this.#isDue(file, stored, 'from')
+    return stored && this.#isCurrent(file, stored) && !this.#isDue(file, stored, 'from')
       ? this.#verify(file, stored, () =>
           inOrder(slicesOf(stored), (slice) => this.#parts.files.findSlice(file, slice)),
         )
@@ -91,13 +94,15 @@ export class VerifiedPreloads {
     { isFirstTry, readsAlong }: { readonly isFirstTry: boolean; readonly readsAlong: boolean },
   ): Promise<VerificationOutcome | undefined> {
     const { files, store, peers, puller, pace } = this.#parts;
-    // Use nearer holders only if no version is stored here, because they may have the one that is being replaced.
+    // Use nearer holders only if no version is stored here, and only for what a hash or a version names. They may have an old file.
     const takesAny = isFirstTry && !(await files.find(file));
     const pull = async (key: FileOfSite['key'], how: { variant: string } | { isBulk: true }) => {
       const key16 = key16Of(key, file.site.secret);
       const holders = new Set([
         holder,
-        ...(takesAny ? store.replicas.holders(key16, peers.connected()) : []),
+        ...(takesAny && (key !== file.key || namesHash(file))
+          ? store.replicas.holders(key16, peers.connected())
+          : []),
       ]);
       return (await puller.pull({ ...how, key16, source: 'plan', pace }, [...holders]))?.stored;
     };
@@ -108,7 +113,9 @@ export class VerifiedPreloads {
       return this.#downloading((how) => this.#complete(file, stored, { ...how, parent: holder }));
     const pulled = async (slice: Slice) =>
       (await files.findSlice(file, slice)) ?? pull(sliceKey(slice), { isBulk: true });
-    return this.#verify(file, stored, () => inOrder(slicesOf(stored), pulled));
+    return this.#verify(file, stored, () =>
+      this.#shown(file, stored, inOrder(slicesOf(stored), pulled), holder),
+    );
   }
 
   /** Fetches a file as a miss would: from PoPs that are known to have it, or else from the origin. Never rejects. */
@@ -148,7 +155,8 @@ export class VerifiedPreloads {
       if (refusal) return failed(refusal);
     }
     const stored = await this.#valid(file);
-    if (!stored || this.#isDue(file, stored, 'from')) return this.#fromOrigin(file, stored, how);
+    if (!stored || !this.#isCurrent(file, stored) || this.#isDue(file, stored, 'from'))
+      return this.#fromOrigin(file, stored, how);
     const outcome = await this.#complete(file, stored, how);
     const { provenance, requestedAt } = stored.replica;
     const isOwnAndNew = !provenance && requestedAt >= demand.at(this.#revisedAt);
@@ -171,6 +179,8 @@ export class VerifiedPreloads {
     if (!found) return failed(failure('uncacheable', 'it cannot be shared with other clients'));
     if (found.stored.status !== 200) return failed(failureOf(found.stored.status, 'status'));
     if (found.validity !== 'valid') return failed(failure('unavailable', 'it was purged or replaced'));
+    if (!this.#isCurrent(file, found.stored))
+      return failed(failure('unavailable', 'an earlier request for it was still open'));
     return this.#complete(file, found.stored, how);
   }
 
@@ -178,9 +188,33 @@ export class VerifiedPreloads {
     const askPeers = how.askPeers && file.site.verify !== 'origin';
     const outcome = await this.#verify(file, stored, (sliced) => {
       how.begun?.(stored);
-      return this.#parts.files.fetchSlices(file, sliced, { ...how, askPeers });
+      return this.#shown(
+        file,
+        stored,
+        this.#parts.files.fetchSlices(file, sliced, { ...how, askPeers }),
+        how.parent,
+      );
     });
     return outcome ?? failed(failure('unavailable'));
+  }
+
+  /** Passes the slices of a file on, and tells the operator how far they have come. */
+  async *#shown(
+    file: FileOfSite,
+    head: StoredResponse,
+    slices: AsyncIterable<Replica | undefined>,
+    holder: PopId | undefined,
+  ): AsyncGenerator<Replica | undefined> {
+    const arriving = this.#parts.loading.begin(this.#preload, file, head.file?.size ?? 0);
+    try {
+      for await (const slice of slices) {
+        arriving.bytes += slice?.size ?? 0;
+        arriving.source = slice?.provenance && (holder ?? slice.provenance.sources[0]?.pop);
+        yield slice;
+      }
+    } finally {
+      arriving.end();
+    }
   }
 
   async #dropSlices(file: FileOfSite, stored: StoredResponse): Promise<void> {
@@ -191,10 +225,29 @@ export class VerifiedPreloads {
     }
   }
 
+  /** Deletes the other variants of a file that are from before the preload, and may be of another version. */
+  async #dropOutdated({ replica, headers }: StoredResponse): Promise<void> {
+    const { store, demand } = this.#parts;
+    const validator = preferredValidator(headers);
+    for (const other of [...(await store.replicas.load(replica.key16))]) {
+      const isSame =
+        other.content === replica.content ||
+        (validator !== undefined && validator === preferredValidator(other.headers)) ||
+        store.replicas.catalogue.kept.ownersOf(other.id).includes(nameOf(this.#preload));
+      if (!isSame && other.requestedAt < demand.at(this.#revisedAt))
+        await store.replicas.drop(other.key16, other.variant);
+    }
+  }
+
   /** Returns the stored response if it is the file, and may be served while it is fresh. */
   async #valid(file: FileOfSite): Promise<StoredResponse | undefined> {
     const found = await this.#parts.files.find(file);
     return found?.validity === 'valid' && found.stored.status === 200 ? found.stored : undefined;
+  }
+
+  /** Whether a response is what the preload means. Without a hash, only the origin can say so, after the preload has begun. */
+  #isCurrent(file: FileOfSite, { replica }: StoredResponse): boolean {
+    return namesHash(file) || replica.requestedAt >= this.#parts.demand.at(this.#revisedAt);
   }
 
   /** The playlists of a film live much shorter than its segments, but they are few, and lead its list. */
@@ -256,6 +309,7 @@ export class VerifiedPreloads {
     const { sha256, listed } = hashes;
     if (listed !== (hash ?? listed)) return giveUp(failure('wrong-hash', listed));
     await files.recordProof(file.site, stored, slices, listed);
+    await this.#dropOutdated(stored);
     const held = { sha256, size: stored.file?.size ?? stored.replica.size, contents };
     const proven = file.hash === undefined ? stored : await files.proven(file.site, stored);
     const renewal = this.#renewalOf(file, proven);

@@ -1,8 +1,7 @@
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { hasFileTrait, namesFile } from '../../../protocol/sites/file-types.ts';
 import { isCompressible } from './codings.ts';
 import { type Fields, firstOf, linesOf } from './fields.ts';
-import { canonicalEncodings, type RequestLines } from './vary.ts';
+import { canonicalEncodings, type RequestLines, withLine } from './vary.ts';
 
 // A client's request offers the origin no coding that this client does not accept. Its response may be unstorable, and so
 // cannot be fetched again if an encoder has spoiled it, or holds back the events of a stream.
@@ -35,18 +34,6 @@ export const lacksOffer = (
 /** Returns the canonical Accept-Encoding with which a variant was fetched, if it varies by that header. */
 export const offerOf = (variant: string): string | undefined => OFFER.exec(variant)?.[1];
 
-const widened = new WeakMap<RequestLines, Map<string, RequestLines>>();
-
-/** Returns the same function for the same arguments, because the parts of variant keys are remembered by it. */
-function withOffer(lines: RequestLines, offer: string): RequestLines {
-  const byOffer = getOrCreate(widened, lines, () => new Map<string, RequestLines>());
-  return getOrCreate(
-    byOffer,
-    offer,
-    () => (name: string) => (name === 'accept-encoding' ? [offer] : lines(name)),
-  );
-}
-
 export interface CodedResponse {
   readonly status: number;
   /** See `offerOf`. */
@@ -63,5 +50,5 @@ export function widenedFor(response: CodedResponse, lines: RequestLines): Reques
   if (!offer.includes(own)) return lines;
   // Do not share a redirect across offers, because it may lead to a compressed file.
   if (status >= 300 && status < 400) return lines;
-  return coding === own || coding === 'identity' ? withOffer(lines, offer) : lines;
+  return coding === own || coding === 'identity' ? withLine(lines, 'accept-encoding', offer) : lines;
 }

@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { memoized } from '../../../protocol/core/memoized.ts';
 import { totalLength } from '../../../protocol/core/total-length.ts';
 import { codingOf, type Fields, linesOf, membersOf } from './fields.ts';
@@ -21,6 +22,16 @@ const canonicalValues = new WeakMap<RequestLines, Map<string, string>>();
 
 /** Returns all values of a request header. `name` must be in lower case. */
 export type RequestLines = (name: string) => readonly string[];
+
+const replaced = new WeakMap<RequestLines, Map<string, RequestLines>>();
+
+/** Replaces a header. Returns the same function for the same arguments, because the parts of variant keys are remembered by it. */
+export const withLine = (lines: RequestLines, name: string, value: string): RequestLines =>
+  getOrCreate(
+    getOrCreate(replaced, lines, () => new Map()),
+    `${name}: ${value}`,
+    () => (asked: string) => (asked === name ? [value] : lines(asked)),
+  );
 
 /** Returns the distinct names in Vary, sorted and in lower case, or `*` if Vary contains it. */
 export function varyNames(headers: Fields): readonly string[] | '*' {

@@ -24,18 +24,22 @@ const DETAILS: Readonly<Record<string, string>> = {
   size: 'too large to store',
 };
 
+export const isImpaired = ({ kind, why, brokenBy }: Source): boolean =>
+  brokenBy !== undefined || (kind === 'stale' && why !== undefined);
+
 /** Says in a few words where an error comes from, or why a request was no hit. Null for a hit. */
 export function causeOf(
   status: number,
-  { kind, why, detail, error, action, originStatus }: Source,
+  { kind, why, detail, error, action, originStatus, brokenBy }: Source,
 ): string | null {
   if (status === CLIENT_LEFT) return 'the client left';
+  if (brokenBy) return `its body broke off (${brokenBy})`;
   if (error) return `${error}: ${ERRORS[error][0]}`;
   if (kind === 'none') return `from ${action ? `the rule ${action.rule.name}` : (detail ?? 'this PoP')}`;
   if (detail === 'authorize') return 'from the service of `authorize`';
   if (status >= 400) return isFromStore(kind) ? 'from the origin, and stored' : 'from the origin';
   if (action) return `the rule ${action.rule.name} bypasses the cache`;
-  if (kind === 'stale' && why) return `the origin fails (${originStatus ?? detail})`;
+  if (kind === 'stale' && why) return `served stale: the origin fails (${originStatus ?? detail})`;
   if (kind === 'pass' && detail !== undefined) return DETAILS[detail] ?? `not stored (${detail})`;
   return why ? FORWARDED[why] : null;
 }

@@ -19,7 +19,7 @@ import type { Client } from '../admission/client.ts';
 import type { CountedRequest } from '../admission/request.ts';
 import type { Served } from '../cache/observation.ts';
 import { headerOf, type RequestHead } from '../messages/messages.ts';
-import { causeOf } from './causes.ts';
+import { causeOf, isImpaired } from './causes.ts';
 
 // `presage top` and `presage tail` name single URLs. Describing every request would slow down hits, and a plain sample
 // would miss the rare request that matters. So each thread has a tap, which chooses the requests to describe.
@@ -133,6 +133,7 @@ export class RequestTap {
       agent: this.#shownAgent(headerOf(head, 'user-agent')?.slice(0, 2 * AGENT_MAX) ?? ''),
       status,
       cache: source.kind,
+      ...(isImpaired(source) && { isImpaired: true }),
       cause: causeOf(status, source)?.slice(0, CAUSE_MAX) ?? null,
       bytes,
       waitMs: Math.max(0, Math.round(1000 * waitMs) / 1000),
@@ -154,6 +155,7 @@ export class RequestTap {
 const copyOf = (text: string): string => Buffer.from(text).toString();
 
 function stratumOf({ status, bytes, source }: Tapped['served']): number {
+  if (isImpaired(source)) return 0;
   if (status >= 400) return status >= 500 ? 0 : 1;
   if (bytes >= LARGE_BYTES) return 2;
   return isMiss(source.kind) ? 3 : 4;

@@ -108,10 +108,14 @@ export class SiteHistory {
     return (site) => this.#mean(site, slots);
   }
 
-  /** Returns the sums of a site, or of all, in the last hour. */
+  /** Returns a function that gives the sums of a site, or of all, in a span up to now. */
+  sums(spanMs: number, now: number): (site: string | undefined) => ResponseTally {
+    const slots = this.#slots(ringFor(spanMs), stepsFor(spanMs).length, now).flatMap((slot) => slot ?? []);
+    return (site) => this.#sum(site ?? ALL, slots, 1);
+  }
+
   lastHour(site: string | undefined, now: number): ResponseTally {
-    const slots = this.#slots(ringFor(HOUR_MS), stepsFor(HOUR_MS).length, now).flatMap((slot) => slot ?? []);
-    return this.#sum(site ?? ALL, slots, 1);
+    return this.sums(HOUR_MS, now)(site);
   }
 
   #mean(site: string, slots: readonly number[]): ResponseTally {

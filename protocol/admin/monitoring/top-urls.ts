@@ -24,7 +24,8 @@ const SCORES: Readonly<Record<Ranking, (sums: UrlSums) => number>> = {
   requests: ({ requests }) => requests,
   bytes: ({ bytes }) => bytes,
   misses: ({ misses }) => misses,
-  errors: ({ serverErrors, clientErrors }) => serverErrors + clientErrors / (clientErrors + 1),
+  errors: ({ serverErrors, impaired, clientErrors }) =>
+    serverErrors + impaired + clientErrors / (clientErrors + 1),
   time: ({ waitMs }) => waitMs,
 };
 
@@ -40,6 +41,7 @@ export const emptySums = (): UrlSums => ({
   misses: 0,
   clientErrors: 0,
   serverErrors: 0,
+  impaired: 0,
   waitMs: 0,
 });
 
@@ -84,7 +86,7 @@ export class TopUrls {
 
   /** Counts a request that stands for `weight` similar ones. For a ranking of senders, `url` is the sender. */
   add(request: SeenRequest, weight: number, now: number, url = request.url): void {
-    const { site, status, cache, cause, bytes, waitMs } = request;
+    const { site, status, cache, cause, bytes, waitMs, isImpaired } = request;
     const minute = this.#current(now);
     const isError = status >= 400 && status !== CLIENT_LEFT;
     const row = {
@@ -95,8 +97,9 @@ export class TopUrls {
       misses: isMiss(cache) ? weight : 0,
       clientErrors: isError && status < 500 ? weight : 0,
       serverErrors: status >= 500 ? weight : 0,
+      impaired: isImpaired && !isError ? weight : 0,
       waitMs: weight * waitMs,
-      errorCause: isError ? `${status} ${cause}`.slice(0, CAUSE_MAX) : null,
+      errorCause: isError || isImpaired ? `${status} ${cause}`.slice(0, CAUSE_MAX) : null,
       missCause: isMiss(cache) && !isError ? cause : null,
     };
     addRow(minute.rows, row);

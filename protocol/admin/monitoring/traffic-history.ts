@@ -86,6 +86,17 @@ export class TrafficHistory {
     return totals;
   }
 
+  /** Returns a function that sums the figures of a PoP, or of the cluster, over a span. */
+  sums(spanMs: number, now: number): (pop: string | undefined) => ReturnType<typeof figuresOf> {
+    const { buckets } = this.#select(spanMs, now);
+    return (pop) => {
+      const offsets = buckets.map((bucket) => WIDTH * (bucket?.names.indexOf(pop ?? CLUSTER) ?? -1));
+      return figuresOf((_, index) =>
+        buckets.reduce((sum, bucket, at) => sum + (bucket?.sums[offsets[at]! + 1 + index] ?? 0) / 1000, 0),
+      );
+    };
+  }
+
   /** Returns a function that reads only the request rates of a PoP. It is fast enough to call for all PoPs. */
   requests(spanMs: number, now: number): (pop: string) => (number | null)[] {
     const { buckets } = this.#select(spanMs, now);

@@ -184,6 +184,17 @@ const FEATURES: readonly CharterFeature[] = [
   ),
   ruleFeature('overflow.downloads', ({ overflow }) => overflow === 'downloads'),
   rulesFeature('folders', foldersSchema),
+  {
+    // Most of this preset is code, without which a PoP would store files that no client can use.
+    name: 'preset.huggingface',
+    encode: ({ sites }) =>
+      sites
+        .flatMap((site) => [site, ...(site.folders ?? [])])
+        .some(({ preset }) => preset?.name === 'huggingface')
+        ? encode(true)
+        : undefined,
+    apply: (charter) => charter,
+  },
 ];
 
 /** Names of the features that this release can read. */

@@ -3,8 +3,8 @@ import type { PopId } from '../../core/ids.ts';
 import { hash32 } from '../../core/math/rendezvous.ts';
 import { streamProtocol } from '../../core/ports/streams.ts';
 import { messageCodec } from '../../core/wire/codec.ts';
-import { record, variants } from '../../core/wire/fields.ts';
-import type { Value } from '../../core/wire/packing.ts';
+import { optional, record, variants } from '../../core/wire/fields.ts';
+import type { Value, Wire } from '../../core/wire/packing.ts';
 import { popId, rows, sha256, siteId, text, uint } from '../../core/wire/schemas.ts';
 
 /** Number of tokens above which a PoP creates none. It accepts twice as many, because PoPs create them concurrently. */
@@ -48,6 +48,14 @@ export class TokenSet {
   /** Oldest first. */
   get unrevoked(): PurgeToken[] {
     return this.all.filter(({ revokedAt }) => revokedAt === null).sort((a, b) => a.createdAt - b.createdAt);
+  }
+
+  /** The tokens that 0.8.0 knows. */
+  get forPurges(): TokenSet {
+    return new TokenSet(
+      this.all.filter(({ preloads }) => !preloads),
+      this.#isCredible,
+    );
   }
 
   get(hash: string): PurgeToken | undefined {
@@ -110,7 +118,7 @@ export class TokenSet {
 
 export const hops = rows(v.strictTuple([popId, uint()]), HOPS_MAX);
 const time = v.nullable(uint());
-const purgeToken = record({
+const tokenFields = {
   name: text(64, 1),
   site: siteId,
   /** Hash of the secret, which identifies the token. */
@@ -123,34 +131,49 @@ const purgeToken = record({
    * PoP cannot leave itself out. Empty if this PoP made it.
    */
   via: hops,
+};
+const purgeToken = record({
+  ...tokenFields,
+  /** Set if the token preloads instead of purging. */
+  preloads: optional(record({ bytes: uint(), preloads: uint(), keepMs: uint() })),
 });
-/** The permission to purge one site. Times are Unix ms. */
+/** The permission to purge one site, or to preload for it. Times are Unix ms. */
 export type PurgeToken = Value<typeof purgeToken>;
 
-const tokens = rows(purgeToken, TOKENS_PER_CALL);
+function messagesWith(token: Wire<PurgeToken>) {
+  const tokens = rows(token, TOKENS_PER_CALL);
+  return {
+    call: variants('type', {
+      push: { code: v.literal(0), tokens },
+      pull: { code: v.literal(1), digest: rows(uint(0xffff_ffff), SHARDS), first: uint(SHARDS) },
+    }),
+    /** `next` is the shard at which to continue, if the tokens did not fit. */
+    reply: record({ tokens, next: v.nullable(uint(SHARDS)) }),
+  };
+}
 
-const tokensCall = variants('type', {
-  push: { code: v.literal(0), tokens },
-  pull: { code: v.literal(1), digest: rows(uint(0xffff_ffff), SHARDS), first: uint(SHARDS) },
-});
+type Messages = ReturnType<typeof messagesWith>;
 /** Delivers new tokens and revocations, or asks for those that the caller may lack. */
-export type TokensCall = Value<typeof tokensCall>;
+export type TokensCall = Value<Messages['call']>;
+export type TokensReply = Value<Messages['reply']>;
 
-const tokensReply = record({
-  tokens,
-  /** The shard at which to continue, if the tokens did not fit. */
-  next: v.nullable(uint(SHARDS)),
-});
-export type TokensReply = Value<typeof tokensReply>;
+const versionWith = (id: string, { call, reply }: Messages) =>
+  streamProtocol<TokensCall, TokensReply>({
+    name: 'tokens',
+    id,
+    concurrency: 8,
+    request: messageCodec('tokens call', call),
+    reply: messageCodec('tokens reply', reply),
+  });
+
+/** The protocol without its older version. A PoP that lacks it gets no token for preloads. */
+export const PRELOAD_TOKENS_PROTOCOL = versionWith('/presage/tokens/2', messagesWith(purgeToken));
 
 /**
  * Pushes and compares the tokens of the purge API. The reply to a push is its acknowledgment. Messages contain no secret, and
  * of a site only the id from the charter.
  */
-export const TOKENS_PROTOCOL = streamProtocol({
-  name: 'tokens',
-  id: '/presage/tokens/1',
-  concurrency: 8,
-  request: messageCodec('tokens call', tokensCall),
-  reply: messageCodec('tokens reply', tokensReply),
+export const TOKENS_PROTOCOL = streamProtocol<TokensCall, TokensReply>({
+  ...PRELOAD_TOKENS_PROTOCOL,
+  older: [versionWith('/presage/tokens/1', messagesWith(record(tokenFields)))],
 });

@@ -19,7 +19,7 @@ import {
   SHARING_RULES,
   type Stamp,
 } from '../../core/replica.ts';
-import { fileOfHead, sliceCount, sliceKey } from '../../core/slices.ts';
+import { fileOfHead, HEAD_BYTES, rangeOfSlice, sliceCount, sliceKey } from '../../core/slices.ts';
 import { type Estimates, ReplicaUtility } from '../../placement/replica-utility.ts';
 import type { SitePolicy } from '../../placement/tracked-resources.ts';
 import { type IssuedPurge, key16OfPurge } from '../../purge/invalidation/purge.ts';
@@ -84,6 +84,8 @@ const ANNOUNCED_VERSIONS = 16_384;
 const SWEEP_HASHES = 400;
 /** Maximum number of slices of a file that are looked up at once, about 30 ms. */
 const LISTED_SLICES_MAX = 8_192;
+/** Maximum number of slices that are counted for an operator. */
+const COUNTED_SLICES_MAX = 65_536;
 const NO_FENCE: PurgeFence = new Map();
 
 const versionOf = ({ content, size, headers, version: stamp }: Replica): Version => ({
@@ -157,11 +159,15 @@ export class Catalogue {
   }
 
   /** Returns for each slice in the first `bytes` of a file whether it is stored. Empty unless the replica is a head. */
-  storedSlices(head: HeldReplica, bytes = Number.POSITIVE_INFINITY): boolean[] {
+  storedSlices(
+    head: HeldReplica,
+    bytes = Number.POSITIVE_INFINITY,
+    slicesMax = LISTED_SLICES_MAX,
+  ): boolean[] {
     const file = fileOfHead(head);
     const { site } = head.handle;
     if (!file || !site) return [];
-    const length = Math.min(LISTED_SLICES_MAX, sliceCount({ size: Math.min(bytes, file.size) }));
+    const length = Math.min(slicesMax, sliceCount({ size: Math.min(bytes, file.size) }));
     return Array.from({ length }, (_, index) => {
       const key16 = key16Of(sliceKey({ file, index }), site.secret);
       return (
@@ -169,6 +175,19 @@ export class Catalogue {
         this.get(key16).every((held) => this.validity.byPurges(held) !== 'gone' && !held.isSetAside)
       );
     });
+  }
+
+  /** Returns the size of a sliced file, and how much of it is stored. Of a huge one, only the first 64 GiB are looked at. */
+  storedPartOf(head: HeldReplica): { readonly size: number; readonly storedBytes: number } | undefined {
+    const file = fileOfHead(head);
+    if (!file) return undefined;
+    const ranges = this.storedSlices(head, file.size, COUNTED_SLICES_MAX).flatMap((isStored, index) =>
+      isStored ? rangeOfSlice({ file, index }) : [],
+    );
+    return {
+      size: file.size,
+      storedBytes: ranges.reduce((sum, { start, end }) => sum + end - start, HEAD_BYTES),
+    };
   }
 
   begin(key: ResourceKey, key16: Key16, site: SiteId, now: Moment, configHash = ''): FetchTicket {

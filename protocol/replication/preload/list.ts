@@ -1,5 +1,5 @@
 import { PresageError } from '../../core/errors.ts';
-import { HASH } from './preload.ts';
+import { algorithmOf, HASH } from './preload.ts';
 
 /** A file as the operator or an index names it. */
 export interface NamedFile {
@@ -12,7 +12,11 @@ export interface NamedFile {
 const SUM = /^(?<escaped>\\)?(?<hash>[0-9a-f]{32,128}) [ *]?(?<name>.+)$/i;
 const TAGGED_SUM = /^(?<escaped>\\)?(?:SHA2?-?\d+|MD5) ?\((?<name>.+)\) ?= (?<hash>[0-9a-f]+)$/i;
 const ABSOLUTE = /^https?:\/\//i;
-const WITHOUT_SCHEME = /^(?:[\w-]+(?:\.[\w-]+)+|localhost|\[[\da-f:]+\])(?::\d+)?\//i;
+export const WITHOUT_SCHEME = /^(?:[\w-]+(?:\.[\w-]+)+|localhost|\[[\da-f:]+\])(?::\d+)?\//i;
+/** A hash after a URL, as conda and Python write it. */
+const FRAGMENT_HASH =
+  /#(?:(?:.*&)?(?<algorithm>md5|sha\d+|blake2\w+)[=:](?<named>[^&]*)|(?<bare>[0-9a-f]{16,})$)/i;
+const UNKNOWN_HASH = 'the hash is no SHA-256, SHA-512, SHA-1 or MD5';
 /** Maximum length of a line in an error, characters. */
 const QUOTED_MAX = 100;
 
@@ -22,18 +26,21 @@ export const isList = (start: string): boolean =>
   start.split(/\r?\n/).some((line) => [SUM, TAGGED_SUM, ABSOLUTE].some((form) => form.test(line)));
 
 /**
- * Reads a list of URLs, a SHA256SUMS file, or a mix of both, line by line. Skips empty lines, comments and the frame of a
+ * Reads a list of URLs, an explicit lock file of conda, a SHA256SUMS file, or a mix, line by line. Skips empty lines, comments and the frame of a
  * PGP signature, which it does not verify.
  */
 export class ListReader {
   readonly #source: string;
   readonly #base: string | undefined;
+  /** Whether a relative name needs no hash before it. */
+  readonly #takesBareNames: boolean;
   #number = 0;
   /** The line that ends the part of a signed message that is being skipped. */
   #skipsTo: string | undefined;
 
   /** In errors, the number of the line follows `source`. Relative names are resolved against the URL `base`. */
-  constructor(source: string, base: string | undefined) {
+  constructor(source: string, base: string | undefined, takesBareNames = true) {
+    this.#takesBareNames = takesBareNames;
     this.#source = source;
     this.#base = base;
   }
@@ -47,21 +54,27 @@ export class ListReader {
       if (line === this.#skipsTo) this.#skipsTo = undefined;
     } else if (line === '-----BEGIN PGP SIGNED MESSAGE-----') this.#skipsTo = '';
     else if (line === '-----BEGIN PGP SIGNATURE-----') this.#skipsTo = '-----END PGP SIGNATURE-----';
-    else if (line !== '' && !line.startsWith('#')) return this.#file(line);
+    else if (line !== '' && line !== '@EXPLICIT' && !line.startsWith('#')) return this.#file(line);
     return undefined;
   }
 
   #file(line: string): NamedFile {
     const { escaped, hash, name } = (SUM.exec(line) ?? TAGGED_SUM.exec(line))?.groups ?? {};
     if (hash && name) {
-      if (!HASH.test(hash.toLowerCase()))
-        throw this.#malformed(line, 'the hash is no SHA-256, SHA-512 or SHA-1');
+      if (!HASH.test(hash.toLowerCase())) throw this.#malformed(line, UNKNOWN_HASH);
       const url = ABSOLUTE.test(name) ? name : this.#resolve(pathOf(escaped ? unescaped(name) : name), line);
       return { url, hash: hash.toLowerCase() };
     }
-    if (/[\s<>"]/.test(line)) throw this.#malformed(line, 'neither a URL nor a line of sha256sum');
+    if (/[\s<>"]|^@[^/]*$/.test(line)) throw this.#malformed(line, 'neither a URL nor a line of sha256sum');
     const isComplete = ABSOLUTE.test(line) || (this.#base === undefined && WITHOUT_SCHEME.test(line));
-    return { url: isComplete ? line : this.#resolve(line, line) };
+    if (!isComplete && !this.#takesBareNames) throw this.#malformed(line, 'not a complete URL');
+    const url = (isComplete ? line : this.#resolve(line, line)).replace(/#.*/, '');
+    const { algorithm, named, bare } = FRAGMENT_HASH.exec(line)?.groups ?? {};
+    const stated = (named ?? bare)?.toLowerCase();
+    if (stated === undefined) return { url };
+    if (!HASH.test(stated) || (algorithm && algorithm.toLowerCase() !== algorithmOf(stated)))
+      throw this.#malformed(line, UNKNOWN_HASH);
+    return { url, hash: stated };
   }
 
   #resolve(reference: string, line: string): string {

@@ -169,3 +169,26 @@ export const PRELOAD_FILE_PROTOCOL = streamProtocol<FileRequest, FileReply>({
   request: messageCodec('request for a file of a preload', fileRequest),
   older: [FILE_VERSION_1],
 });
+
+export const LOADING_MAX = 16;
+
+const loadingFile = record({
+  site: siteId,
+  key: branded<ResourceKey>(text(STORED_KEY_MAX, 1)),
+  isHttps: v.boolean(),
+  size: uint(),
+  bytes: uint(),
+  /** Undefined for the origin. */
+  source: orUndefined(popId),
+  bytesPerSecond: uint(),
+});
+export type LoadingFile = Value<typeof loadingFile>;
+
+/** Asks a PoP how far the large files of a preload have come that are arriving there. */
+export const PRELOAD_LOADING_PROTOCOL = streamProtocol<string, readonly LoadingFile[]>({
+  name: 'release-loading',
+  id: '/presage/release-loading/1',
+  concurrency: 8,
+  request: messageCodec('id of a preload', id),
+  reply: messageCodec('arriving files of a preload', rows(loadingFile, LOADING_MAX)),
+});

@@ -22,9 +22,10 @@ export interface ListedFile {
   readonly acceptEncoding: string | undefined;
 }
 
-/** A SHA-1, SHA-256 or SHA-512. Its length tells which. */
-export const HASH = /^(?:[0-9a-f]{40}|[0-9a-f]{64}|[0-9a-f]{128})$/;
-export const algorithmOf = ({ length }: string): string => (length === 40 ? 'sha1' : `sha${4 * length}`);
+/** An MD5, SHA-1, SHA-256 or SHA-512. Its length tells which. */
+export const HASH = /^(?:[0-9a-f]{32}|[0-9a-f]{40}|[0-9a-f]{64}|[0-9a-f]{128})$/;
+export const algorithmOf = ({ length }: string): string =>
+  ({ 32: 'md5', 40: 'sha1' })[length] ?? `sha${4 * length}`;
 
 /**
  * The order to keep a list of files of one site. A list with several sites becomes several of these with one id, because
@@ -60,7 +61,8 @@ export const pageCount = ({ files }: Pick<Preload, 'files'>): number => Math.cei
 export const isActive = ({ isCancelled, until }: Preload, now: number): boolean =>
   !isCancelled && now < until;
 
-export const urlOf = ({ key, isHttps }: ListedFile): string => `${isHttps ? 'https' : 'http'}://${key}`;
+export const urlOf = ({ key, isHttps }: Pick<ListedFile, 'key' | 'isHttps'>): string =>
+  `${isHttps ? 'https' : 'http'}://${key}`;
 
 export const PRELOAD_ID = /^[0-9a-f]{12}$/;
 

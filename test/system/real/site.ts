@@ -22,6 +22,8 @@ export interface SiteOptions {
   readonly epoch?: string;
   /** Further flags of each PoP. */
   readonly flags?: readonly string[];
+  /** Further flags of one PoP. */
+  readonly flagsOf?: (pop: number) => readonly string[];
 }
 
 /** Numbers of requests during one run of a client. */
@@ -105,7 +107,7 @@ export class Site {
       origin: origin.url,
       site: toml,
       charter: (text) => text.replace(/^epoch = .*\nhorizon = .*\n/, epoch ? `epoch = "${epoch}"\n` : ''),
-      flags: () => flags,
+      flags: (pop) => [...flags, ...(options.flagsOf?.(pop) ?? [])],
     });
     stage.defer(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
     await cluster.meshed();

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { afterAll, describe, expect, it } from 'vitest';
-import { purge } from '../../../node/admin/rpc/methods/purge.ts';
+import { patternWarning } from '../../../node/admin/rpc/methods/purge.ts';
 import { readPublished } from '../../../node/cli/simulation/published.ts';
 import { explainConfig } from '../../../node/config/config.ts';
 import { decodeWritten } from '../../../node/config/written-text.ts';
@@ -11,7 +11,6 @@ import { parseZoneFile } from '../../../node/dns/zones/file.ts';
 import { linesOf } from '../../../node/ingest/logs/lines.ts';
 import { openLog } from '../../../node/platform/log.ts';
 import { ListReader } from '../../../protocol/replication/preload/list.ts';
-import { SAMPLES } from '../../integration/admin/rpc/samples.ts';
 import { presage } from '../../support/command.ts';
 
 const cwd = mkdtempSync(join(tmpdir(), 'presage-written-'));
@@ -109,7 +108,7 @@ it.each([
   ['prefix', 'a.test/images/.', true],
   ['prefix', 'a.test/images/', false],
 ] as const)('warns that the %s %s of a purge is no pattern: %s', (kind, target, warns) =>
-  expect(
-    purge.print?.({ ...SAMPLES.purge, kind, target }).includes('Did you mean --prefix a.test/images/?'),
-  ).toBe(warns),
+  expect(patternWarning({ kind, target })?.includes('Did you mean --prefix a.test/images/?') ?? false).toBe(
+    warns,
+  ),
 );

@@ -1,8 +1,8 @@
 import type { Overview, PopRow } from '../api.ts';
 import type { DialogAction } from './dialog.ts';
-import { counted, dateAndTime, duration, HOUR, MINUTE, number, percent, size } from './format.ts';
+import { counted, DAY, dateAndTime, duration, HOUR, MINUTE, number, percent, size } from './format.ts';
 import { html } from './markup.ts';
-import { call } from './rpc.ts';
+import { call, RpcError } from './rpc.ts';
 
 /** `subject` is the PoP or the key of the resource that the page shows; empty without one. */
 type CreateAction = (subject: string, overview: Overview) => DialogAction;
@@ -19,13 +19,16 @@ const purge: CreateAction = (subject) => ({
       <label><input type="checkbox" name="soft">Keep it, but revalidate it before the next use</label>`,
   },
   async ask({ kind = 'url', target = '', soft }) {
+    const params = { [kind]: target, soft: soft !== undefined };
+    const { warning } = await call('purge', { ...params, dryRun: true });
     const affected = await affectedBy(kind, target);
     return {
       question: `Purge ${target} at all PoPs?`,
       effect: `This ${soft ? 'expires' : 'removes'} ${affected}. The next clients wait for the origin.`,
+      warning,
       answer: 'Purge it',
       isDangerous: true,
-      perform: () => call('purge', { [kind]: target, soft: soft !== undefined }),
+      perform: () => call('purge', params),
     };
   },
   next: '#/purges',
@@ -49,8 +52,12 @@ const announce: CreateAction = (subject, { regions, now, demandNow, demandSpeed 
         <option value="">all regions</option>${regions.map((region) => html`<option>${region}</option>`)}
       </select></label>`,
   },
-  ask({ url = '', start = '', expect, region }) {
+  async ask({ url = '', start = '', expect, region }) {
     const startsAt = new Date(start).getTime();
+    if (!(startsAt > 0 && startsAt < now + 365 * DAY))
+      throw new RpcError('RPC_PARAMS', 'Choose a start within a year from now.');
+    // This fails for a text that is no URL of a site.
+    await call('spread', { resource: url });
     const at = Math.round(demandNow + (startsAt - now) * demandSpeed);
     return {
       question: `Replicate ${url} to the PoPs before ${dateAndTime(startsAt)}?`,
@@ -96,7 +103,9 @@ const drain: CreateAction = (name) => ({
 function drainEffect(pop: PopRow | undefined, pops: readonly PopRow[]): string {
   if (pop?.state !== 'up') return 'It has no clients now, and gets none until the drain ends.';
   if (!pop.fallback) return 'No other PoP can take its clients, so DNS will keep sending them to it.';
-  const { name, extraMs } = pop.fallback;
+  const { name, extraMs, byDns } = pop.fallback;
+  if (!byDns)
+    return `No PoP has had a DNS query within an hour, so only your own routing can send its clients to ${name}.`;
   const load = pops.find((other) => other.name === name)?.report?.load;
   return [
     `${number(pop.report?.requestsPerSecond ?? 0)} requests per second go to ${name}`,

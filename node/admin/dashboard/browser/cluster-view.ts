@@ -5,6 +5,7 @@ import { gainSection } from './gain.ts';
 import { html, type Markup } from './markup.ts';
 import { note, prose, section, time } from './parts.ts';
 import { popSection } from './pops.ts';
+import { preloadSection } from './preloads.ts';
 import { headline, problemTable } from './problems.ts';
 import { purgeTable } from './purges.ts';
 import { query, whenLoaded } from './query.ts';
@@ -21,6 +22,7 @@ export function clusterView(overview: Overview): Markup {
       ${headline(overview)}
       ${problems.length > 0 ? problemTable(problems) : note(overview.headline.before)}
     </section>
+    ${preloadSection()}
     ${gainSection()}
     ${savingSection(overview)}
     ${failingSection()}

@@ -14,6 +14,7 @@ export interface Question {
   readonly question: string;
   /** The effect on clients. */
   readonly effect: string;
+  readonly warning?: string | undefined;
   /** Label of the button that acts. */
   readonly answer: string;
   readonly isDangerous?: boolean;
@@ -27,9 +28,17 @@ export async function confirmAction({ form, ask }: DialogAction): Promise<boolea
   dialog.showModal();
   const asked = await (form ? step(form.title, form.fields, html`<button>Continue</button>`, ask) : ask({}));
   if (!asked) return false;
-  const { question, effect, answer, isDangerous, perform } = asked;
+  const { question, effect, warning, answer, isDangerous, perform } = asked;
   const button = html`<button value="go" class="${isDangerous && 'danger'}">${answer}</button>`;
-  if ((await step(question, html`<p>${effect}</p>`, button, perform)) === undefined) return false;
+  if (
+    (await step(
+      question,
+      html`<p>${effect}</p>${warning && html`<p class="warning">${warning}</p>`}`,
+      button,
+      perform,
+    )) === undefined
+  )
+    return false;
   dialog.close();
   return true;
 }
@@ -50,6 +59,16 @@ function step<T>(
   // A question starts on "Cancel", so that pressing Enter twice does not act.
   (form.querySelector<HTMLElement>('[required]') ?? cancel).focus();
   cancel.onclick = () => dialog.close();
+  // The second half of a double click on the previous step must not answer this one.
+  form.addEventListener(
+    'click',
+    (event) => {
+      if (event.detail < 2 || !(event.target instanceof HTMLButtonElement)) return;
+      event.preventDefault();
+      event.stopPropagation();
+    },
+    { capture: true },
+  );
   return new Promise((resolve) => {
     // The event of a previous dialog may arrive after this one has opened.
     dialog.onclose = () => dialog.open || resolve(undefined);

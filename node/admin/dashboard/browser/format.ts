@@ -2,19 +2,24 @@ export const SECOND = 1000;
 export const MINUTE = 60 * SECOND;
 export const HOUR = 60 * MINUTE;
 export const DAY = 24 * HOUR;
+const YEAR = 365 * DAY;
 
 const numberFormat = (options: Intl.NumberFormatOptions) => new Intl.NumberFormat('en', options).format;
 const whole = numberFormat({ maximumFractionDigits: 0 });
 const tenths = numberFormat({ maximumFractionDigits: 1 });
 const firstDigit = numberFormat({ maximumSignificantDigits: 1 });
+const twoDigits = numberFormat({ maximumSignificantDigits: 2 });
 const abbreviated = numberFormat({ notation: 'compact' });
 /** Two digits, which is all that an estimate deserves. */
-export const estimate = numberFormat({ maximumSignificantDigits: 2 });
+export const estimate = (value: number): string =>
+  value > 0 && value < 0.01 ? 'under 0.01' : twoDigits(value);
 /** For axes, such as `20K`. */
 export const compact = (value: number): string => abbreviated(value).replace('B', 'G');
 /** Never rounds a small value to 0, which would contradict its chart. */
 export const number = (value: number): string =>
-  (value < 0.1 ? firstDigit : value < 10 ? tenths : whole)(value);
+  value > 0 && value < 0.001
+    ? 'under 0.001'
+    : (value < 0.1 ? firstDigit : value < 10 ? tenths : whole)(value);
 
 /** Keeps a number and its unit on one line. */
 export const withUnit = (value: string, unit: string): string => `${value}\u00a0${unit}`;
@@ -37,7 +42,9 @@ export function duration(ms: number): string {
   if (ms < SECOND) return withUnit(number(ms), 'ms');
   if (ms < MINUTE) return withUnit(whole(ms / SECOND), 's');
   if (ms < 90 * MINUTE) return withUnit(whole(ms / MINUTE), 'min');
-  return ms < 36 * HOUR ? withUnit(whole(ms / HOUR), 'h') : withUnit(whole(ms / DAY), 'days');
+  if (ms < 36 * HOUR) return withUnit(whole(ms / HOUR), 'h');
+  if (ms < 2 * YEAR) return withUnit(whole(ms / DAY), 'days');
+  return withUnit(ms < 100 * YEAR ? whole(ms / YEAR) : 'over 100', 'years');
 }
 
 export function relative(at: number, now: number): string {

@@ -32,7 +32,9 @@ function answerOf({ name, region, state, since, report }: PopRow, { pops }: Over
     return html`<h1 class="lost">${name} is lost.</h1>
       ${note(html`Region ${region}, lost ${time(since)}. All figures are from before.`)}`;
   }
-  const replaced = pops.filter((other) => other.state !== 'up' && other.fallback?.name === name);
+  const replaced = pops.filter(
+    (other) => other.state !== 'up' && other.fallback?.name === name && other.fallback.byDns,
+  );
   const activity = report
     ? `serves ${number(report.requestsPerSecond)} requests per second`
     : 'sends no reports';
@@ -48,7 +50,8 @@ const checklist = (name: string): Markup =>
   });
 
 function transferList({ report }: PopRow): MarkupContent {
-  if (!report?.transfers.length) return note('No large file is on its way from other PoPs.');
+  if (!report?.transfers.length)
+    return note('No large file is being pulled from other PoPs. Preloads are in the view of the cluster.');
   return report.transfers.map((transfer) => {
     const { missingBytes, bytesPerSecond, sources } = transfer;
     const share = 1 - missingBytes / Math.max(1, transfer.size);

@@ -1,7 +1,7 @@
 import type { Overview, PopRow } from '../api.ts';
 import { counted, duration, number, percent, sum } from './format.ts';
 import { html, type Markup } from './markup.ts';
-import { type Column, marked, popLink, type Row, section, table, time } from './parts.ts';
+import { type Column, marked, note, popLink, type Row, section, table, time } from './parts.ts';
 import { bar, sparkline } from './shapes.ts';
 
 /** In a larger cluster, only PoPs with problems and the busiest ones get a row of their own. */
@@ -28,7 +28,10 @@ export function popSection({ pops, problems }: Pick<Overview, 'pops' | 'problems
     ...[...Map.groupBy(summed, ({ region }) => region)].map(([region, list]) => regionRow(region, list)),
   ];
   const answer = `${normal.length} of ${pops.length} ${normal.length === 1 ? 'serves' : 'serve'} normally.`;
-  return section('PoPs', answer, table('pops', COLUMNS, rows));
+  return section('PoPs', answer, [
+    table('pops', COLUMNS, rows),
+    note('Waits and hits are of the last 15 min.'),
+  ]);
 }
 
 function popRow({ name, region, state, since, recent, report }: PopRow, hasProblem: boolean): Row {

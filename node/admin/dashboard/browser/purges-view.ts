@@ -12,13 +12,16 @@ export const purgesView = (): MarkupContent =>
     html`<section>${answerOf(purges)}</section>`,
     section('Purges', 'with the time until each PoP acknowledged, and the slowest by name', [
       purgeTable(purges),
-      unreachable.length > 0 && note(`Purges issued at ${unreachable.join(', ')} cannot be listed now.`),
+      unreachable.length > 0 &&
+        note(`Purges issued at ${unreachable.join(', ')} are listed only as far as this PoP knows them.`),
     ]),
   ]);
 
 function answerOf(purges: readonly PurgeRow[]): Markup {
   if (purges.length === 0) return html`<h1>Nothing has been purged lately.</h1>`;
   const open = purges.find(({ missing, drained }) => missing.length + drained.length > 0);
+  if (!open && purges.some(({ by }) => by === 'unknown'))
+    return html`<h1>Only the PoP that has issued a purge knows who has acknowledged it.</h1>`;
   if (!open) return html`<h1>All PoPs have acknowledged every purge below.</h1>`;
   const absent = [...open.missing, ...open.drained];
   const count = open.acknowledged.length;

@@ -24,7 +24,7 @@ export const purgeTable = (purges: readonly PurgeRow[]): Markup =>
 /** Lets a long URL wrap after a slash instead of within a name. */
 const breakable = (url: string): Markup[] => url.split(/(?<=\/)/).map((part) => html`${part}<wbr>`);
 
-function purgeRow({ kind, target, soft, at, acknowledged, missing, drained }: PurgeRow): Row {
+function purgeRow({ kind, target, soft, by, at, acknowledged, missing, drained }: PurgeRow): Row {
   const timed = acknowledged
     .flatMap(({ name, afterMs }) => (afterMs === null ? [] : [{ name, afterMs }]))
     .sort((a, b) => a.afterMs - b.afterMs);
@@ -41,7 +41,9 @@ function purgeRow({ kind, target, soft, at, acknowledged, missing, drained }: Pu
           missing.length > 0 ? 'lost' : 'planned',
           `${count} of ${count + absent.length}, not ${names(absent)}`,
         )
-      : [`all ${count}`, slowest && ` in ${duration(slowest.afterMs)}`];
-  const subject = html`${target ? breakable(target) : 'hidden from this PoP'}<br><span class="soft">${KINDS[kind]}, ${soft && 'soft, '}${time(at)}</span>`;
+      : by === 'unknown'
+        ? `at least ${count}`
+        : [`all ${count}`, slowest && ` in ${duration(slowest.afterMs)}`];
+  const subject = html`${target ? breakable(target) : by === 'unknown' ? 'known only to its issuer' : 'hidden from this PoP'}<br><span class="soft">${KINDS[kind]}, ${soft && 'soft, '}${time(at)}</span>`;
   return { cells: [subject, dots(TICKS, points, slowest?.name), result] };
 }

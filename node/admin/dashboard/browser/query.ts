@@ -3,7 +3,7 @@ import { html, type MarkupContent } from './markup.ts';
 import { note } from './parts.ts';
 import { call, RpcError } from './rpc.ts';
 
-/** Interval between two calls of each method, ms. All but the first three query all PoPs. */
+/** Interval between two calls of each method, ms. Most of them query all PoPs. */
 const INTERVALS_MS = {
   overview: 2_000,
   history: 5_000,
@@ -15,6 +15,9 @@ const INTERVALS_MS = {
   checks: 10_000,
   spread: 5_000,
   purges: 10_000,
+  explain: 5_000,
+  'release.list': 2_000,
+  'release.show': 2_000,
 };
 type Readable = keyof typeof INTERVALS_MS;
 

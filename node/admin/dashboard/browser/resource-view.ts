@@ -28,14 +28,17 @@ export function resourceView(overview: Overview, subject: string): MarkupContent
   const found = query('spread', { resource: subject });
   if (found.error instanceof RpcError && UNKNOWN.test(found.error.code))
     return notFound(overview.name, subject);
+  // `explain` asks no origin, but shows settings, which a token that only reads may not see.
+  const reason = overview.readOnly ? undefined : query('explain', { resource: subject }).result?.answer;
+  const why = reason !== undefined && html`<p>At ${overview.name}: ${prose(reason)}</p>`;
   return whenLoaded(found, ({ resources: [resource] }) =>
     resource && (resource.story.length > 0 || resource.responses > 0)
-      ? details(resource, overview)
-      : notFound(overview.name, subject),
+      ? details(resource, overview, why)
+      : html`<section data-resource="${resource?.key}"><h1>${resource?.answer}</h1>${note(resource?.key)}${why}</section>`,
   );
 }
 
-function details(resource: Spread, overview: Overview): Markup {
+function details(resource: Spread, overview: Overview, why: MarkupContent): Markup {
   const { answer, key, story, stored } = resource;
   const events = story.map(({ at, text }) => html`<li>${time(at)}<span>${prose(text)}</span></li>`);
   const metadata =
@@ -48,7 +51,7 @@ function details(resource: Spread, overview: Overview): Markup {
     });
   return html`
     <section data-resource="${key}">
-      <h1>${answer}</h1>${note([key, resource.size !== null && `, ${size(resource.size)}`])}
+      <h1>${answer}</h1>${note([key, resource.size !== null && `, ${size(resource.size)}`])}${why}
     </section>
     <div class="columns wide">
       ${demandSection(resource)}${section('Timeline', '', html`<ol class="list">${events}</ol>`)}

@@ -53,30 +53,34 @@ function extentOf({ sites, total, failing, unknownHosts }: Sites): string {
   return unknownHosts > 0 ? `${shown} Hosts in no site got ${counted(unknownHosts, 'request')}.` : shown;
 }
 
-function siteTable({ sites, unreachable }: Sites): MarkupContent {
+function siteTable({ sites, unreachable, spanMs = 0 }: Sites): MarkupContent {
   if (sites.length === 0) return note('There is no such site.');
-  return [table('sites', COLUMNS, sites.map(siteRow)), missing(unreachable)];
+  return [
+    table('sites', COLUMNS, sites.map(siteRow)),
+    note(`Shares and waits are of the last ${duration(spanMs)}.`),
+    missing(unreachable),
+  ];
 }
 
 const missing = (pops: readonly string[]): MarkupContent =>
   pops.length > 0 && note(`Without the figures of ${listed(pops)}.`);
 
 function siteRow(row: Site): Row {
-  const { site, hosts, rates, failure, change } = row;
-  const { requests, hits, revalidated, clientErrors, serverErrors, waitMs, bytes } = rates;
+  const { site, hosts, rates, period = rates, failure, change } = row;
+  const { requests, hits, revalidated, clientErrors, serverErrors, waitMs } = period;
   const name = [siteLink(site), hosts.length === 0 && ' (removed)'];
   return {
     isLost: failure !== null,
     cells: [
       failure ? marked('failing', [name, ' fails']) : name,
-      `${number(requests)}/s`,
-      topLink('misses', site, shareOf(Math.max(0, hits - revalidated), rates)),
-      shareOf(revalidated, rates),
+      `${number(rates.requests)}/s`,
+      topLink('misses', site, shareOf(Math.max(0, hits - revalidated), period)),
+      shareOf(revalidated, period),
       ...[clientErrors, serverErrors].map((part) =>
-        part > 0 ? topLink('errors', site, shareOf(part, rates)) : shareOf(part, rates),
+        part > 0 ? topLink('errors', site, shareOf(part, period)) : shareOf(part, period),
       ),
       requests > 0 ? duration(waitMs / requests) : '–',
-      bitRate(8 * bytes),
+      bitRate(8 * rates.bytes),
       originOf(row),
       change ? html`${change.name}, ${time(change.at)}` : '–',
     ],

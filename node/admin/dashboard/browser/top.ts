@@ -19,7 +19,9 @@ const FAILING_MAX = 5;
 
 const COLUMNS: readonly Column[] = [
   ['URL'],
-  ...['Requests', 'Sent', 'Misses', '4xx', '5xx', 'Wait'].map((name): Column => [name, 'number named']),
+  ...['Requests', 'Sent', 'Misses', '4xx', '5xx', 'Cut or stale', 'Wait'].map(
+    (name): Column => [name, 'number named'],
+  ),
   ['At', 'named'],
   ['Cause', 'cause'],
 ];
@@ -36,17 +38,19 @@ export const gapNotes = ({ unreachable, withheld }: Pick<Top, 'unreachable' | 'w
     note(`For the URLs of ${listed(withheld)}, open the dashboard of a PoP that the site allows.`),
 ];
 
-/** The URLs with 5xx, of one site or of all. Nothing if there are none. */
+const failuresOf = ({ serverErrors, impaired }: Top['totals']): number => serverErrors + impaired;
+
+/** The URLs that fail, of one site or of all. Nothing if there are none. */
 export function failingSection(site = ''): MarkupContent {
   const { result } = query('top', { by: 'errors', limit: FAILING_MAX, ...(site && { site }) });
-  if (!result || result.totals.serverErrors === 0) return false;
+  if (!result || failuresOf(result.totals) === 0) return false;
   const { totals, spanMs, urls } = result;
-  const answer = html`${percent(totals.serverErrors / totals.requests, 1)} of the responses in the last ${duration(spanMs)}
-    were 5xx. ${topLink('errors', site, 'All errors')}`;
+  const answer = html`${percent(failuresOf(totals) / totals.requests, 1)} of the responses in the last ${duration(spanMs)}
+    were 5xx${totals.impaired > 0 && ', cut, or stale'}. ${topLink('errors', site, 'All errors')}`;
   return section(
     'Failing URLs',
     answer,
-    urlTable({ ...result, urls: urls.filter((row) => row.serverErrors > 0) }),
+    urlTable({ ...result, urls: urls.filter((row) => failuresOf(row) > 0) }),
   );
 }
 
@@ -94,10 +98,10 @@ function urlRow(row: Top['urls'][number], by: Top['by']): Row {
   const link = html`<a href="#/live/${encodeURIComponent(url.toWellFormed())}">${url}</a>`;
   return {
     cells: [
-      serverErrors > 0 ? marked('failing', link) : link,
+      failuresOf(row) > 0 ? marked('failing', link) : link,
       number(requests),
       size(row.bytes),
-      ...[row.misses, row.clientErrors, serverErrors].map(number),
+      ...[row.misses, row.clientErrors, serverErrors, row.impaired].map(number),
       duration(row.waitMs / requests),
       listed(row.pops),
       by === 'misses' ? (missCause ?? errorCause) : (errorCause ?? missCause),

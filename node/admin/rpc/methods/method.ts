@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import { PresageError } from '../../../../protocol/core/errors.ts';
+import type { Allowance } from '../../../../protocol/replication/preload/allowance.ts';
 
 /** Longest wait for the reply of an actor, real ms. */
 export const ASK_MS = 5_000;
@@ -13,6 +14,8 @@ export interface CallContext {
   readonly isReadOnly?: true;
   /** Set if the call comes from another machine, with the operator's key. */
   readonly isRemote?: true;
+  /** Set if the caller has a token for preloads. */
+  readonly allowance?: Allowance;
 }
 
 /**

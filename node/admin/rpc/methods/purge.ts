@@ -48,6 +48,7 @@ export const purge = method({
       ),
       site: v.optional(text('Purge only in this site')),
       all: v.optional(boolean('Purge all content of the site')),
+      dryRun: v.optional(boolean('Only check the target, and purge nothing')),
     }),
     v.check(
       ({ url, tag, prefix, fetchedBy, all }) =>
@@ -70,6 +71,8 @@ export const purge = method({
       'Responses that the call deleted on this PoP; 0 unless `kind` is url, because other purges need no search',
     ),
     markedStale: count('Responses that a soft purge marked as stale on this PoP; 0 unless `kind` is url'),
+    warning: v.optional(text('Why the purge may not do what is meant')),
+    dryRun: v.optional(boolean('Set if nothing was purged')),
     ...delivery,
     fronts,
     complete: boolean('Whether the call waited and no PoP is missing'),
@@ -84,15 +87,18 @@ export const purge = method({
       site: '--site <ID>',
       fetchedBy: '--fetched-by <POP>',
       soft: '--soft',
+      dryRun: '--dry-run',
       ...WAITING_OPTIONS,
     },
-    exit: exitCode,
+    exit: (result, params) => (result.dryRun ? 0 : exitCode(result, params)),
   },
 
   async run(params, daemon: PurgeNeeds, { caller = 'operator' }) {
     const { identity, store } = daemon;
     const { key16, ...order } = await purgeOrderOf(params, daemon);
     const { soft, kind, target: name } = order;
+    const described = { issuer: identity.self, target: name, soft, kind, warning: patternWarning(order) };
+    if (params.dryRun) return { ...described, ...nothingPurged(), dryRun: true };
     const met = key16 === undefined ? [] : [...(await store.replicas.load(key16))];
     const options = { ...params, by: caller, waitsForBudget: params.wait };
     const { seqs, ...delivered } = await purgeTogether(daemon, [order], options);
@@ -100,11 +106,8 @@ export const purge = method({
     // A PoP that is unreachable from here may still serve the old content to its clients.
     const complete = params.wait && delivered.missing.length === 0;
     return {
-      issuer: identity.self,
+      ...described,
       seq: Math.max(...seqs),
-      target: name,
-      soft,
-      kind,
       removed,
       markedStale: soft ? met.length : 0,
       ...delivered,
@@ -114,22 +117,43 @@ export const purge = method({
 
   print(result) {
     const kind = result.soft ? ' (soft)' : '';
+    const warning = result.warning ? `warning: ${printable(result.warning)}\n` : '';
+    if (result.dryRun)
+      return `${warning}nothing was purged; the target would be ${printable(result.target)}${kind}`;
     const effect = result.soft
       ? `marked as stale on this PoP: ${result.markedStale}`
       : `deleted on this PoP: ${result.removed}`;
     const met = result.kind !== 'url' ? '' : `; responses ${effect}`;
     const cleared = result.fronts.length > 0 ? `${frontTable(result.fronts)}\n\n` : '';
-    return `${result.seq > 0 ? `purge ${result.seq}` : 'queued purge'} of ${printable(result.target)}${kind}${met}\n${patternWarning(result)}${cleared}${deliveryTable(result)}`;
+    return `${result.seq > 0 ? `purge ${result.seq}` : 'queued purge'} of ${printable(result.target)}${kind}${met}\n${warning}${cleared}${deliveryTable(result)}`;
   },
 });
 
 /** A URL may contain a star, so a purge that looks like a pattern is no error. */
-function patternWarning({ kind, target }: { readonly kind: string; readonly target: string }): string {
+export function patternWarning({
+  kind,
+  target,
+}: {
+  readonly kind: string;
+  readonly target: string;
+}): string | undefined {
   const start = target.replace(kind === 'prefix' ? /\.?\*.*|(?<=\/)\.$|%$/ : /\.?\*.*/, '');
-  if (start === target) return '';
-  const meant = kind === 'tag' ? 'Name each key.' : `Did you mean --prefix ${printable(start)}?`;
-  return `warning: a purge has no patterns, so it matches only this very text. ${meant}\n`;
+  if (start === target) return undefined;
+  const meant = kind === 'tag' ? 'Name each key.' : `Did you mean --prefix ${start}?`;
+  return `a purge has no patterns, so it matches only this very text. ${meant}`;
 }
+
+const nothingPurged = () => ({
+  seq: 0,
+  removed: 0,
+  markedStale: 0,
+  tookMs: 0,
+  complete: false,
+  acknowledged: [],
+  missing: [],
+  drained: [],
+  fronts: [],
+});
 
 /** What a caller wants to purge. */
 export type PurgeWish = v.InferOutput<typeof targetObject> & {

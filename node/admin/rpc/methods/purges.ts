@@ -1,17 +1,21 @@
 import * as v from 'valibot';
 import type { PurgeLog } from '../../../../actors/invalidation/purge-log.ts';
 import { absentFrom } from '../../../../protocol/cluster/membership/serving.ts';
-import type { PopId } from '../../../../protocol/core/ids.ts';
+import type { Key16, PopId } from '../../../../protocol/core/ids.ts';
 import type { Streams } from '../../../../protocol/core/ports/streams.ts';
+import type { PurgeNotice } from '../../../../protocol/purge/invalidation/purge.ts';
 import {
   LOGGED_KINDS,
   type LoggedPurge,
   MAX_LISTED,
   PURGE_LOG_PROTOCOL,
+  type PurgeQuery,
 } from '../../../../protocol/purge/invalidation/purge-log.ts';
+import { SiteScopes } from '../../../../protocol/purge/invalidation/scopes.ts';
 import type { Identity } from '../../../cluster/identity.ts';
 import type { Census } from '../../../p2p/network/census.ts';
 import { instant as formatInstant, printable, table } from '../../../platform/terminal.ts';
+import type { Store } from '../../../storage/storage.ts';
 import { popFields } from '../results/delivery.ts';
 import type { DrainNeeds } from '../results/drain-state.ts';
 import { boolean, choice, count, instant, integer, list, nullable, number, text } from '../results/fields.ts';
@@ -29,10 +33,14 @@ const row = v.object({
   issuerName: text('Name of that PoP'),
   seq: count('Number of the purge'),
   kind: choice(LOGGED_KINDS, 'Kind of the target'),
-  target: text('Canonical key, surrogate key, prefix or site; empty if the site does not allow this PoP'),
+  target: text(
+    'Canonical key, surrogate key, prefix or site; empty if the site does not allow this PoP, or if only the issuer knows it',
+  ),
   site: nullable(text('Site; null for a surrogate key of several sites')),
   soft: boolean('Whether content became stale instead of being deleted'),
-  by: text('`operator`, `token` and its name, or `address` and the sender in `purge.networks`'),
+  by: text(
+    '`operator`, `token` and its name, or `address` and the sender in `purge.networks`; `unknown` if the issuer did not respond',
+  ),
   acknowledged: list(
     v.object({
       ...popFields,
@@ -44,7 +52,8 @@ const row = v.object({
   drained: list(v.object(popFields), 'Drained PoPs that have not acknowledged'),
 });
 
-export interface PurgesNeeds extends DrainNeeds, Pick<Naming, 'sites'> {
+export interface PurgesNeeds extends DrainNeeds, Pick<Naming, 'sites' | 'names'> {
+  readonly store: Pick<Store, 'notices'>;
   readonly identity: Identity;
   readonly census: Pick<Census, 'others' | 'clones'>;
   readonly purgeLog: PurgeLog;
@@ -65,7 +74,7 @@ export const purges = method({
     purges: list(row, 'Purges of all PoPs, newest first'),
     unreachable: list(
       v.string(),
-      'Names of the PoPs whose purges are not listed, because they did not respond',
+      'Names of the PoPs that did not respond. Their purges are listed as far as this PoP has them, without other acknowledgments',
     ),
   }),
   command: {
@@ -86,7 +95,10 @@ export const purges = method({
     const request = (peer: PopId) =>
       streams.call(peer, PURGE_LOG_PROTOCOL, query, { deadlineMs: PEER_MS }).then(
         (logged) => merge(peer, logged),
-        () => unreachable.push(popName(daemon, peer)),
+        () => {
+          unreachable.push(popName(daemon, peer));
+          merge(peer, heardFrom(daemon, peer, query));
+        },
       );
     merge(identity.self, await purgeLog.list(query));
     await Promise.all(census.others().map(request));
@@ -109,10 +121,37 @@ export const purges = method({
     const titles = ['time', 'PoP', 'by', 'kind', 'acknowledged', 'missing', 'drained', 'target'];
     return [
       rows.length === 0 ? 'no purges' : table(titles, cells),
-      ...unreachable.map((name) => `${printable(name)} did not respond, so its purges are not listed`),
+      ...unreachable.map(
+        (name) =>
+          `${printable(name)} did not respond, so its purges are listed only as far as this PoP knows them`,
+      ),
     ].join('\n');
   },
 });
+
+/** Returns the purges of a PoP as far as its notices here show them. They have hashes in place of targets. */
+function heardFrom(
+  { store, sites, names, identity }: PurgesNeeds,
+  issuer: PopId,
+  query: PurgeQuery,
+): LoggedPurge[] {
+  const siteIds = new Map(sites.all.map(({ id, secret }) => [new SiteScopes(secret).site, id]));
+  return (store.notices.ledger.missing(issuer, new Set()) as PurgeNotice[])
+    .filter(({ kind, seq }) => kind === 'purge' && seq < (query.before ?? Number.POSITIVE_INFINITY))
+    .map(
+      ({ seq, body: { target, soft } }): LoggedPurge => ({
+        at: seq,
+        seq,
+        kind: target.kind === 'prefix' && target.length === 0 ? 'site' : target.kind,
+        target: (target.kind === 'url' && names.get(target.scope as Key16)?.key) || '',
+        site: siteIds.get(target.site) ?? null,
+        soft,
+        by: 'unknown',
+        receipts: [{ pop: identity.self, acknowledged: true, afterMs: null }],
+      }),
+    )
+    .filter(({ site }) => site === (query.site ?? site));
+}
 
 function rowOf(
   daemon: PurgesNeeds,

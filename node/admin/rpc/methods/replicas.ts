@@ -8,7 +8,7 @@ import type { Edge } from '../../../http/edge.ts';
 import { bytes, instant as formatInstant, printable, table } from '../../../platform/terminal.ts';
 import type { Store } from '../../../storage/storage.ts';
 import { type FetchedByNeeds, popsCalled } from '../results/fetched-by.ts';
-import { choice, count, instant, limit, list, named, nullable, text } from '../results/fields.ts';
+import { boolean, choice, count, instant, limit, list, named, nullable, text } from '../results/fields.ts';
 import { stampText } from '../results/names.ts';
 import { method } from './method.ts';
 
@@ -23,6 +23,12 @@ const replica = v.object({
   status: count('Status code; 206 for the head of a sliced file'),
   content: text('SHA-256 of the body'),
   size: count('Size of the body, bytes'),
+  file: v.optional(
+    v.pipe(
+      v.object({ size: count('Size, bytes'), storedBytes: count('The part that is stored') }),
+      v.description('The whole file, for the head of a sliced one'),
+    ),
+  ),
   tier: choice(['memory', 'disk'], 'Where the body is stored'),
   source,
   standing: choice(
@@ -56,11 +62,12 @@ export const replicas = method({
     prefix: v.optional(text('Only canonical keys that start with this text')),
     source: v.optional(source),
     fetchedBy: v.optional(text('Only responses that this PoP fetched or revalidated: a name or peer id')),
+    slices: v.optional(boolean('Whether each slice of a large file has a row of its own')),
   }),
   result: v.object({
     replicas: list(replica, 'Stored responses, oldest first'),
     next: nullable(text('Value of `after` for the next page; null on the last page')),
-    total: count('Stored responses'),
+    total: count('Stored responses, of which each slice is one'),
   }),
   command: {
     section: 'content',
@@ -70,10 +77,11 @@ export const replicas = method({
       prefix: '--prefix <PREFIX>',
       source: '--source <SOURCE>',
       fetchedBy: '--fetched-by <POP>',
+      slices: '--slices',
     },
   },
 
-  async run({ limit: rows, after, prefix = '', source: wanted, fetchedBy }, daemon: Needs) {
+  async run({ limit: rows, after, prefix = '', source: wanted, fetchedBy, slices }, daemon: Needs) {
     const { store, identity } = daemon;
     const pops = fetchedBy === undefined ? undefined : await popsCalled(daemon, fetchedBy);
     const place = after === undefined ? undefined : Number(after);
@@ -84,6 +92,8 @@ export const replicas = method({
     for await (const found of store.replicas.scan(place)) {
       const { replica: each } = found;
       if ((wanted !== undefined && each.source !== wanted) || !each.key.startsWith(prefix)) continue;
+      // Another PoP may have fetched a slice than its head.
+      if (!slices && !pops && sliceOf(each.key)) continue;
       if (pops && !fetchersOf(each, identity.self).some((pop) => pops.includes(pop))) continue;
       page.push(rowOf(daemon, each, daemon.edge.parse(each)));
       next = found.place;
@@ -112,7 +122,7 @@ export const replicas = method({
     const lines = rows.map((each) => [
       each.variant === '' ? each.key : `${each.key} [${variantText(each.variant)}]`,
       each.status,
-      bytes(each.size),
+      each.file ? `${bytes(each.file.storedBytes)} of ${bytes(each.file.size)}` : bytes(each.size),
       each.tier,
       each.source,
       each.standing,
@@ -140,6 +150,7 @@ function rowOf(
   { bornAt, lifetimeMs }: Pick<StoredResponse, 'bornAt' | 'lifetimeMs'>,
 ): Replica {
   const { key, key16, variant, status, content, size, version, receivedAt, tags, uses } = held;
+  const file = index.catalogue.storedPartOf(held);
   return {
     key: shortKey(key),
     key16,
@@ -147,6 +158,7 @@ function rowOf(
     status,
     content,
     size,
+    ...(file && { file }),
     source: held.source,
     tier: (held.body ? index.get(key16).includes(held) : blobs.peek(content)) ? 'memory' : 'disk',
     standing: standingOf(index.validity(held)),

@@ -41,6 +41,7 @@ const site = v.object({
   hosts: list(v.string(), 'Its host names; empty if it has left the charter'),
   totals: tally('Exact sums over all PoPs that replied, since the start of each'),
   rates: tally('The same per second, in the last half minute'),
+  period: v.optional(tally('Sums over `spanMs`, without PoPs of 0.8.0')),
   originFailsAt: list(v.string(), 'Names of the PoPs whose last requests to its origins have failed'),
   failure: v.pipe(
     nullable(
@@ -57,6 +58,7 @@ const site = v.object({
 
 const result = v.object({
   sites: list(site, 'Failing sites first, then the busiest'),
+  spanMs: v.optional(count('Length of `period`, ms')),
   total: count('Matching sites'),
   failing: count('Matching sites that fail'),
   unknownHosts: count('Requests for hosts that are in no site; 0 with `site`'),
@@ -80,7 +82,7 @@ const params = v.strictObject({
   site: v.optional(v.pipe(v.string(), v.maxLength(64), v.description('Id of one site'))),
   match: v.optional(text('Only sites whose id or host contains this text')),
   limit: limit(SITE_ROWS_MAX),
-  spanMs: v.optional(integer(60_000, SPAN_MAX_MS, 'Length of `history`, ms'), 900_000),
+  spanMs: v.optional(integer(60_000, SPAN_MAX_MS, 'Time to look back, ms'), 900_000),
 });
 
 export type SitesQuery = v.InferOutput<typeof params>;
@@ -98,12 +100,17 @@ export const sites = method({
   result,
   command: {
     section: 'monitoring',
-    options: { site: '--site <ID>', match: '--match <TEXT>', limit: '--limit <N>' },
+    options: {
+      site: '--site <ID>',
+      match: '--match <TEXT>',
+      limit: '--limit <N>',
+      spanMs: '--last <DURATION>',
+    },
   },
 
   run: (query, { monitor }: Needs) => monitor.sites(query),
 
-  print({ sites: rows, total, unknownHosts, unreachable, lastHour }) {
+  print({ sites: rows, total, unknownHosts, unreachable, lastHour, spanMs = 30_000 }) {
     const waits = notableWaits(lastHour?.waitedMs).map(
       ({ name, ms, share }) => `${name} ${waitSpan(ms / Math.max(1, lastHour.requests))} (${percent(share)})`,
     );
@@ -128,7 +135,7 @@ export const sites = method({
     return [
       ...(failures.length > 0 ? [...failures.map(printable), ''] : []),
       table(titles, rows.map(cellsOf)),
-      `${rows.length} of ${counted(total, 'site')}. Sums begin at the start of each PoP; shares are of the last half minute.`,
+      `${rows.length} of ${counted(total, 'site')}. Sums begin at the start of each PoP; shares and waits are of the last ${span(spanMs)}.`,
       ...(waits.length > 0 ? [`In the last hour, the mean request waited for: ${waits.join(', ')}.`] : []),
       ...(rows.some(({ rates }) => rates.serverErrors > 0)
         ? ['`presage top --by errors` shows the URLs that fail.']
@@ -139,8 +146,8 @@ export const sites = method({
   },
 });
 
-function cellsOf({ site: id, totals, rates, originFailsAt, change: last }: SiteRow) {
-  const { requests, hits, revalidated = 0, clientErrors, serverErrors, waitMs } = rates;
+function cellsOf({ site: id, totals, rates, period = rates, originFailsAt, change: last }: SiteRow) {
+  const { requests, hits, revalidated = 0, clientErrors, serverErrors, waitMs } = period;
   const shares = [Math.max(0, hits - revalidated), revalidated, clientErrors, serverErrors].map((part) =>
     requests > 0 ? percent(part / requests) : null,
   );
@@ -148,7 +155,7 @@ function cellsOf({ site: id, totals, rates, originFailsAt, change: last }: SiteR
     id,
     totals.requests,
     bytes(totals.bytes),
-    decimal(requests),
+    decimal(rates.requests),
     ...shares,
     requests > 0 ? span(waitMs / requests) : null,
     originFailsAt.length > 0 ? `fails at ${originFailsAt.join(', ')}` : 'no failure',

@@ -19,6 +19,10 @@ const sums = {
   misses: number('Requests that waited for the origin or a peer, also for a revalidation'),
   clientErrors: number('Responses with 4xx'),
   serverErrors: number('Responses with 5xx'),
+  impaired: v.optional(
+    number('Successes whose body broke off, or that were served stale because the origin failed'),
+    0,
+  ),
   waitMs: number('Sum of the times to the first byte, ms'),
 };
 
@@ -34,7 +38,10 @@ const figures = {
 
 const params = v.strictObject({
   by: v.optional(
-    choice(RANKINGS, 'Order; `errors` puts 5xx before 4xx, and `time` is the sum of all waits'),
+    choice(
+      RANKINGS,
+      'Order; `errors` puts 5xx and impaired responses before 4xx, and `time` is the sum of all waits',
+    ),
     'requests',
   ),
   ...requestScope,
@@ -102,6 +109,7 @@ export const top = method({
       '>misses',
       '>4xx',
       '>5xx',
+      '>impaired',
       '>wait',
       'at',
       ...(of === 'urls' ? [TITLES.urls, 'cause'] : ['site', TITLES[of]]),
@@ -117,7 +125,9 @@ export const top = method({
         : totals.requests > 0
           ? [`No ${TITLES[of]} is in this ranking.`]
           : []),
-      ...(by !== 'errors' && totals.serverErrors > 0 ? ['`--by errors` shows the URLs that fail.'] : []),
+      ...(by !== 'errors' && totals.serverErrors + totals.impaired > 0
+        ? ['`--by errors` shows the URLs that fail.']
+        : []),
       ...gapLines(found),
     ].join('\n');
   },
@@ -139,6 +149,7 @@ const cellsOf = (row: Figures): TableCell[] => [
   row.misses,
   row.clientErrors,
   row.serverErrors,
+  row.impaired,
   span(row.waitMs / Math.max(1, row.requests)),
   row.pops.length > NAMED_MAX ? counted(row.pops.length, 'PoP') : row.pops.join(','),
 ];

@@ -31,7 +31,9 @@ export const outlooks = list(
     bytes: count('Bytes that it has yet to keep'),
     roomBytes: nullable(count('Free part of its storage for preloads')),
     copyingMs: nullable(
-      count('Time that it needs at its bandwidth limit for replication, including other open preloads, ms'),
+      count(
+        'Time that it needs at its bandwidth limit for replication, including other open preloads, and at least `originMs`, ms',
+      ),
     ),
   }),
   'What each target PoP can expect',
@@ -44,6 +46,7 @@ export function outlooksOf(
   parts: readonly { readonly terms: PreloadTerms; readonly site: Site }[],
   reports: ReadonlyMap<PopId, PreloadPopReport>,
   { hours = [] }: Pick<Charter, 'hours'>,
+  originMs: number,
 ): Outlooks {
   const duties = new Map<PopId, { member: PreloadPop; terms: PreloadTerms[] }>();
   for (const { terms, site } of parts)
@@ -53,7 +56,7 @@ export function outlooksOf(
   return [...duties.values()].map(({ member, terms }) => {
     const { pop, name } = member;
     const report = reports.get(pop);
-    if (report) return { pop, name, ...outlookOf(member, terms, report, hours, now) };
+    if (report) return { pop, name, ...outlookOf(member, terms, report, hours, now, originMs) };
     return {
       pop,
       name,
@@ -71,6 +74,7 @@ function outlookOf(
   report: PreloadPopReport,
   hours: readonly RegionHours[],
   now: number,
+  originMs: number,
 ) {
   const { room, bytesPerSecond } = report;
   // A preload that is repeated has some of its files already.
@@ -78,7 +82,8 @@ function outlookOf(
   const needed = Math.max(0, sum(terms, 'bytes') - sum(begun, 'bytes'));
   const fits =
     needed <= room.bytes - report.pendingBytes && sum(terms, 'files') - sum(begun, 'held') <= room.replicas;
-  const ms = copyingMs(needed + report.pendingBytes, { region, bytesPerSecond }, hours, now);
+  const ownMs = copyingMs(needed + report.pendingBytes, { region, bytesPerSecond }, hours, now);
+  const ms = Math.max(ownMs, needed > 0 ? originMs : 0);
   const isLate = needed > 0 && terms.some(({ at }) => at !== undefined && now + ms > at);
   const verdict: Verdict = !fits && needed > 0 ? 'no-room' : isLate ? 'late' : 'in-time';
   return { verdict, bytes: needed, roomBytes: Math.max(0, room.bytes - report.pendingBytes), copyingMs: ms };
@@ -87,14 +92,24 @@ function outlookOf(
 const sum = <Name extends string>(rows: readonly Readonly<Record<Name, number>>[], name: Name): number =>
   rows.reduce((total, row) => total + row[name], 0);
 
-export const outlookTable = (pops: Outlooks): string =>
+/** `originMs` is null if the origin was not measured. */
+export const outlookTable = (pops: Outlooks, originMs: number | null): string =>
   table(
-    ['PoP', '>to load', '>room', '>takes', 'outlook'],
+    ['PoP', '>to load', '>room', originMs === null ? '>takes at least' : '>takes', 'outlook'],
     pops.map((pop) => [
       pop.name,
       bytes(pop.bytes),
       pop.roomBytes === null ? null : bytes(pop.roomBytes),
       pop.copyingMs === null ? null : span(pop.copyingMs),
-      VERDICTS[pop.verdict],
+      verdictText(pop, originMs),
     ]),
   );
+
+function verdictText(
+  { verdict, bytes: needed, copyingMs: ms }: Outlooks[number],
+  originMs: number | null,
+): string {
+  if (verdict === 'late' && ms === originMs) return 'the origin is too slow for the deadline';
+  const isOpen = verdict === 'in-time' && originMs === null && needed > 0;
+  return isOpen ? 'ok; the speed of the origin is not known' : VERDICTS[verdict];
+}

@@ -42,7 +42,15 @@ const TALLY = {
 };
 
 const BYTES = { sentBytes: 9_000, originBytes: 900, peerBytes: 0 };
-const URL_SUMS = { requests: 8, bytes: 9_000, misses: 4, clientErrors: 2, serverErrors: 1, waitMs: 40 };
+const URL_SUMS = {
+  requests: 8,
+  bytes: 9_000,
+  misses: 4,
+  clientErrors: 2,
+  serverErrors: 1,
+  impaired: 1,
+  waitMs: 40,
+};
 const GAPS = { unreachable: [HOSTILE], withheld: ['shop'] };
 
 const status: Result<'status'> = {

@@ -131,7 +131,10 @@ describe('A harmless rule, for visitors with cookies,', () => {
     pypi: '/a.whl',
     vod: '/a/1.ts',
   };
-  const presets = readdirSync(new URL('../../../../node/cluster/presets', import.meta.url));
+  // That of model hubs stores nothing by rules.
+  const presets = readdirSync(new URL('../../../../node/cluster/presets', import.meta.url)).filter(
+    (file) => file !== 'huggingface.toml',
+  );
 
   it.each(presets.map((file) => file.replace('.toml', '')))('becomes safe: the preset %s', async (name) => {
     const headers = {

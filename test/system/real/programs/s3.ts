@@ -2,6 +2,7 @@ import { createHash, createHmac } from 'node:crypto';
 import { readFileSync, utimesSync } from 'node:fs';
 import { join } from 'node:path';
 import { freePort } from '../../../support/ports.ts';
+import { modelProgram } from '../../../support/programs.ts';
 import { type Stage, writeFiles } from '../stage.ts';
 
 export const S3_PROGRAMS = ['rclone'];
@@ -24,6 +25,27 @@ export async function serveS3(stage: Stage, directory: string): Promise<number> 
   const port = await freePort();
   const flags = ['--addr', `127.0.0.1:${port}`, '--auth-key', `${KEY},${SECRET}`];
   await stage.serve(port, 'rclone', ['serve', 's3', ...flags, directory], { env });
+  return port;
+}
+
+/** Starts SeaweedFS, whose check of signatures includes forwarded hosts. Returns the port of its empty S3 server. */
+export async function startSeaweed(stage: Stage): Promise<number> {
+  const directory = stage.folder('seaweed');
+  const identity = {
+    name: 'ci',
+    credentials: [{ accessKey: KEY, secretKey: SECRET }],
+    actions: ['Admin', 'Read', 'Write', 'List'],
+  };
+  writeFiles(directory, { 's3.json': JSON.stringify({ identities: [identity] }) });
+  const port = await freePort();
+  const flags = [`-s3.port=${port}`, '-s3.port.iceberg=0', '-s3.config=s3.json', '-master.telemetry=false'];
+  for (const name of ['master.port', 'volume.port', 'filer.port']) flags.push(`-${name}=${await freePort()}`);
+  for (const name of ['master', 'volume', 'filer', 's3'])
+    flags.push(`-${name}.port.grpc=${await freePort()}`);
+  const sockets = ['-filer.localSocket=filer.sock', '-s3.localSocket=s3.sock'];
+  const store = ['-dir=.', '-master.volumeSizeLimitMB=64', '-volume.max=32'];
+  const args = ['server', '-s3', '-ip=127.0.0.1', '-ip.bind=127.0.0.1', ...flags, ...sockets, ...store];
+  await stage.serve(port, modelProgram('weed'), args, { cwd: directory, env, signal: 'SIGKILL' });
   return port;
 }
 

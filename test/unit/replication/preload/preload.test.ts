@@ -45,6 +45,11 @@ describe('A list', () => {
     [`${HASH.toUpperCase()} *g++_1:2.deb\r`, { url: 'http://b.test/d/g++_1:2.deb', hash: HASH }],
     [`\\${HASH}  a\\\\b`, { url: 'http://b.test/d/a%5Cb', hash: HASH }],
     [`SHA256 (x (1).zip) = ${HASH}`, { url: 'http://b.test/d/x%20(1).zip', hash: HASH }],
+    [`https://a.test/x.whl#sha256=${HASH}`, { url: 'https://a.test/x.whl', hash: HASH }],
+    [
+      `@EXPLICIT\nhttps://a.test/x.conda#${'ab'.repeat(16)}`,
+      { url: 'https://a.test/x.conda', hash: 'ab'.repeat(16) },
+    ],
     [`${HASH}${HASH}  https://a.test/x`, { url: 'https://a.test/x', hash: HASH + HASH }],
   ])('reads %s', (line, file) => {
     expect(read(`# comment\n\n${line}`, 'http://b.test/d/')).toEqual([file]);
@@ -63,7 +68,9 @@ describe('A list', () => {
 
   it.each([
     [`${HASH}  x.iso`, 'list:2: not a complete URL'],
-    [`${'ab'.repeat(16)}  http://a.test/x`, 'list:2: the hash is no SHA-256'],
+    [`${'ab'.repeat(28)}  http://a.test/x`, 'list:2: the hash is no'],
+    ['http://a.test/x#sha256=abc', 'list:2:'],
+    ['@OTHER', 'list:2:'],
     ['<html>', 'list:2: neither a URL'],
   ])('refuses %s', (line, message) => {
     expect(() => read(`a.test/first\n${line}`)).toThrow(message);
