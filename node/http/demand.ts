@@ -38,7 +38,7 @@ export function demandOfEdge(seen: Demand, names: Names, isCold = false): Observ
     query: seen.query,
     kind: kindOfPath(slice?.file.key ?? seen.key),
     depth: depthOf(slice?.index),
-    file: slice && key16Of(slice.file.key, seen.site.secret),
+    file: slice && seen.isWholeSlice ? key16Of(slice.file.key, seen.site.secret) : undefined,
     group: groupOfKey(seen.key),
     count: seen.count ?? 1,
   };

@@ -42,7 +42,7 @@ export interface Observation {
   readonly kind?: number;
   /** See `depthOf`; 0 by default. */
   readonly depth?: number;
-  /** For a slice, the key of its file. */
+  /** For a slice that was read whole, the key of its file. A small range, as of a map, says nothing about the bytes before it. */
   readonly file?: Key16 | undefined;
   /** See `groupOfKey`; 0 if unknown. */
   readonly group?: number;

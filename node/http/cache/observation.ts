@@ -74,7 +74,10 @@ export interface ServedRequest {
 }
 
 /** The part of a report that counts as demand. */
-export type Demand = Omit<ServedRequest, 'status' | 'hit' | 'mirrored' | 'waitMs' | 'durationMs'>;
+export type Demand = Omit<ServedRequest, 'status' | 'hit' | 'mirrored' | 'waitMs' | 'durationMs'> & {
+  /** Whether it is a slice that lies wholly in the client's range. */
+  readonly isWholeSlice?: boolean;
+};
 
 /** The result of a fetch for replication. */
 export interface FetchedAhead {

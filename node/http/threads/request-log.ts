@@ -53,6 +53,7 @@ export interface RequestLogRow extends Omit<CountedRequest['request'], 'isIdenti
 /** A slice that a client of a thread has begun to receive. */
 export interface SliceLogRow
   extends Pick<Demand, 'key' | 'key16' | 'size' | 'query' | 'shareable' | 'count'> {
+  readonly isWholeSlice: boolean;
   readonly hostName: string;
   readonly address: string;
 }
@@ -155,12 +156,14 @@ export class RequestLog {
     { client, request, resolved }: Admitted,
     { key, key16, size }: Replica,
     isReusable: boolean,
+    isWholeSlice: boolean,
   ): void {
     const weight = this.#sampler.weigh(this.#clock.monotonic());
     if (weight === 0 || this.slices.length >= ROWS_MAX) return;
     const shareable = isReusable && !request.hasAuthorization && !resolved.signed;
     const { name: hostName, hasQuery: query } = resolved;
     this.slices.push({
+      isWholeSlice,
       key,
       key16,
       size,

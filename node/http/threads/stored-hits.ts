@@ -207,8 +207,10 @@ export class StoredHits {
         const slice = await this.#slice(admitted, head, key16);
         // Refuse a newer slice: the site may have moved to an origin with the same validator for another file.
         if (slice && slice.requestedAt > begunAt) throw new PresageError('CONTENT_FENCED');
-        if (slice) this.#deps.log.addSlice(admitted, slice, head.isReusable);
-        yield* partOf(slice && this.#bodyOf(slice), rangeOfSlice({ file, index }));
+        const own = rangeOfSlice({ file, index });
+        const isWholeSlice = range.start <= own.start && own.end <= range.end;
+        if (slice) this.#deps.log.addSlice(admitted, slice, head.isReusable, isWholeSlice);
+        yield* partOf(slice && this.#bodyOf(slice), own);
         if (slice && isWhole) sentParts.push({ length: slice.size, hash: slice.content });
       }
     } catch (error) {

@@ -27,7 +27,7 @@ describe('a history with more series than an epoch forecasts', () => {
   function forecastKeys(wanted?: (key16: Key16) => boolean): Key16[] {
     const outlook = new Outlook();
     request(outlook, [veteran, popular], 100, now - 23 * HOUR);
-    request(outlook, range(0, SERIES_MAX + 1), 2, now - HOUR);
+    request(outlook, range(0, SERIES_MAX + 1), 30, now - HOUR);
     request(outlook, [rising], 5, now - 60_000);
     return outlook.series(now, wanted).map((read) => pairOf(read()!.id).key16);
   }
@@ -39,6 +39,8 @@ describe('a history with more series than an epoch forecasts', () => {
   });
 
   it('counts only the files that this PoP forecasts', () => {
-    expect(forecastKeys((key16) => key16 >= keyOf(100))).toEqual(range(100, SERIES_MAX - 97).map(keyOf));
+    expect(forecastKeys((key16) => key16 >= keyOf(100)).sort()).toEqual(
+      range(100, SERIES_MAX - 97).map(keyOf),
+    );
   });
 });

@@ -65,8 +65,8 @@ export interface SliceClient extends HeadOfReader {
   beforeFetch(): Promise<void> | undefined;
   /** Whether to fetch a slice of which the response to the client's own `range` has only a part. */
   completes(slice: Resolved, range: ByteRange): boolean;
-  /** Called when the client begins to receive a slice. */
-  used(slice: Resolved, size: number): void;
+  /** Called when the client begins to receive a slice, or a part of it. */
+  used(slice: Resolved, size: number, isWhole: boolean): void;
   /** See `Child.reads`. */
   readonly reads: ((replica: Replica) => void) | undefined;
 }
@@ -156,7 +156,8 @@ export class SliceReader {
             resolved,
             offset = 0,
           } = await (attempt === 1 ? opening : window.reopen(index, attempt));
-          if (attempt === 1) this.#client?.used(resolved, end - start);
+          if (attempt === 1)
+            this.#client?.used(resolved, end - start, range.start <= start && end <= range.end);
           for await (const piece of this.#bytesOf(
             content,
             at - offset,
@@ -196,7 +197,8 @@ export class SliceReader {
       for (let attempt = 1; !slice; attempt++) {
         try {
           const open = await (attempt === 1 ? opening : window.reopen(index, attempt));
-          if (attempt === 1) this.#client?.used(open.resolved, end - start);
+          if (attempt === 1)
+            this.#client?.used(open.resolved, end - start, range.start <= start && end <= range.end);
           const { content } = open;
           const hasChoice = attempt < ATTEMPTS_MAX && !this.#own?.hasCut({ start, end });
           if (

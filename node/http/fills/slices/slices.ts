@@ -332,12 +332,13 @@ export class Slices {
   ): SliceReader {
     const { demand, observeSlice } = this.#context.deps;
     const { request, client, permit, child } = exchange;
-    const used = ({ key, key16, site, signed, hasQuery }: Resolved, size: number) =>
+    const used = ({ key, key16, site, signed, hasQuery }: Resolved, size: number, isWholeSlice: boolean) =>
       observeSlice?.({
         key,
         key16,
         site,
         size,
+        isWholeSlice,
         region: client.region,
         clientPrefixHash: client.prefixHash,
         // The request for the file counts all bytes.
