@@ -98,27 +98,37 @@ export type Place = Value<typeof place>;
 
 const PLACE = messageCodec('place in a preload', place);
 
-const fileHash = v.pipe(hex(bytes(64)), v.regex(HASH, 'hash of a file'));
 const field = orUndefined(v.pipe(text(512), v.regex(/^[ -~]*$/, 'value of a header')));
 
-const listedFile: Wire<ListedFile> = record({
-  key: branded<ResourceKey>(text(STORED_KEY_MAX, 1)),
-  isHttps: v.boolean(),
-  hash: orUndefined(fileHash),
-  accept: field,
-  acceptEncoding: field,
-});
+function pageWith(hashes: RegExp) {
+  const listedFile: Wire<ListedFile> = record({
+    key: branded<ResourceKey>(text(STORED_KEY_MAX, 1)),
+    isHttps: v.boolean(),
+    hash: orUndefined(v.pipe(hex(bytes(64)), v.regex(hashes, 'hash of a file'))),
+    accept: field,
+    acceptEncoding: field,
+  });
+  return messageCodec('page of a preload', rows(listedFile, PAGE_FILES));
+}
 
 /** A page of a list, as it is sent and stored. */
-export const PAGE = messageCodec('page of a preload', rows(listedFile, PAGE_FILES));
+export const PAGE = pageWith(HASH);
 
-/** Requests a page of the list of a preload's files. The reply is empty if the PoP does not have it. */
-export const PRELOAD_PAGE_PROTOCOL = streamProtocol({
+/** It has no MD5. */
+const PAGE_VERSION_1 = {
   name: 'release-page',
   id: '/presage/release-page/1',
   concurrency: 8,
   request: PLACE,
+  reply: pageWith(/^(?:[0-9a-f]{40}|[0-9a-f]{64}|[0-9a-f]{128})$/),
+};
+
+/** Requests a page of the list of a preload's files. The reply is empty if the PoP does not have it. */
+export const PRELOAD_PAGE_PROTOCOL = streamProtocol({
+  ...PAGE_VERSION_1,
+  id: '/presage/release-page/2',
   reply: PAGE,
+  older: [PAGE_VERSION_1],
 });
 
 const fileReply = variants('kind', {

@@ -390,7 +390,7 @@ describe('A cluster with every feature', () => {
     ]);
   });
 
-  it('uses each protocol and topic, except those for fetching documents, clearing fronts, the operator and tokens', () => {
+  it('uses each protocol and topic, except those for fetching documents, clearing fronts, the operator, tokens and progress', () => {
     const unused = [...PROTOCOLS, ...TOPICS]
       .map(({ name }) => name)
       .filter((name) => !heard.allowed.has(name));
@@ -400,6 +400,7 @@ describe('A cluster with every feature', () => {
       'farewell',
       'generation',
       'generationSync',
+      'release-loading',
       'tokens',
     ]);
   });
