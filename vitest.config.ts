@@ -8,7 +8,7 @@ process.env.NODE_COMPILE_CACHE ??= join(import.meta.dirname, 'node_modules/.cach
 
 /** Files that take long although they are small. If one started last, the other workers would be idle. */
 const SLOW =
-  /\/(real|fronts|docs|cluster|rules|consensus|habits|rollout)\/[^/]+$|\/(demo|dashboard|package|faults|state|startup|acme|mission|seeds)\.test/;
+  /\/(real|fronts|docs|cluster|rules|consensus|rollout)\/[^/]+$|\/(demo|dashboard|package|faults|state|startup|acme|mission|seeds)\.test/;
 
 /** Without earlier durations, as in CI, vitest runs project after project, and judges a file by its size. */
 class SlowFirst extends BaseSequencer {

@@ -35,6 +35,7 @@ export const FIXED_PARTS: readonly Part[] = [
 /** Options for each world of the simulator. A cluster of 100 PoPs would take minutes. */
 const WORLDS = {
   crowds: '--seeds 300',
+  habits: '--seeds 2',
   logins: '--seeds 60',
   rules: '--seeds 30',
   cluster: '--seeds 40 --max-pops 30',

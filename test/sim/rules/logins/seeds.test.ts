@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { IS_LONG } from '../../../support/programs.ts';
 import { isListed } from '../../red-seeds.ts';
 import { drawBasicPlot } from './draw.ts';
 import { judge } from './oracle/judge.ts';
@@ -14,10 +15,14 @@ const SEEDS = [
   323_116,
 ];
 
-it.each(SEEDS)('the site of seed %i neither leaks nor breaks', async (seed) => {
-  const violations = judge(await simulate(drawBasicPlot(seed))).map(({ what }) => what);
-  expect(
-    violations.filter((what) => !isListed('logins', what)),
-    `npm run sim -- --world logins --seeds 1 --from ${seed} --basic`,
-  ).toEqual([]);
-});
+// Each takes a quarter of a minute, so CI plays every third.
+it.each(SEEDS.filter((_, at) => IS_LONG || at % 3 === 0))(
+  'the site of seed %i neither leaks nor breaks',
+  async (seed) => {
+    const violations = judge(await simulate(drawBasicPlot(seed))).map(({ what }) => what);
+    expect(
+      violations.filter((what) => !isListed('logins', what)),
+      `npm run sim -- --world logins --seeds 1 --from ${seed} --basic`,
+    ).toEqual([]);
+  },
+);
