@@ -37,14 +37,20 @@ it('mirrors, completes, purges and updates a file in slices', { timeout: 300_000
     const repeated = origin.sentBytes - 2 * MIB;
     expect(repeated).toBeLessThanOrEqual(2 * MIB);
     expect(await tagOf(pop, path)).toMatchObject({ size: film.length, slices: 10, storedSlices: 2 });
-    const { replicas } = await pop.rpc<{ replicas: { key: string }[] }>('replicas', { prefix: url });
+    const { replicas } = await pop.rpc<{ replicas: { key: string }[] }>('replicas', {
+      prefix: url,
+      slices: true,
+    });
     expect(replicas.map(({ key }) => key).sort()).toEqual([url, `${url}#0`, `${url}#1`]);
 
     /** Downloads a version at the first PoP, and waits until the others know that it has all slices. */
     async function spread(version: Buffer): Promise<void> {
       await download(pops[0], path, version);
       await untilStored([pops[0]], path, 10);
-      const listed = await pops[0].rpc<{ replicas: { key16: string }[] }>('replicas', { prefix: url });
+      const listed = await pops[0].rpc<{ replicas: { key16: string }[] }>('replicas', {
+        prefix: url,
+        slices: true,
+      });
       for (const each of pops.slice(1))
         for (const { key16 } of listed.replicas)
           await until(
