@@ -6,6 +6,10 @@ const HALF_LIVES_S = [360, 2_880, 23_040, 184_320] as const;
 /** Number of counts for each resource. */
 export const SPEEDS = HALF_LIVES_S.length;
 
+const SCRATCH = new Float64Array(SPEEDS);
+/** Most requests that a lagging forecast expects in a pause, as a multiple of those before it. */
+const LAG_MAX = 8;
+
 /** `factor` to the power of 8: each half-life is 8 times the one before, so one exponential serves all four. */
 function eighthPower(factor: number): number {
   const square = factor * factor;
@@ -69,6 +73,16 @@ export class DecayingCounts {
       counts[speed] = (this.#counts[first + speed] ?? 0) * decay;
       decay = eighthPower(decay);
     }
+  }
+
+  /**
+   * Whether a forecast of `rate` requests per second may only lag behind the requests of the last hours. It does not if
+   * most requests are from earlier days, or if it would have brought many times more of them since the last one.
+   */
+  explains(resource: number, rate: number, now: number): boolean {
+    this.read(resource, now, SCRATCH);
+    const [, , ofHours = 0, ofDays = 0] = SCRATCH;
+    return ofDays < 2 * ofHours && rate * this.silence(resource, now) < LAG_MAX * ofHours;
   }
 
   /** Writes the time since the last request, s, and the counts as they were then to `fields`, from `offset` on. */

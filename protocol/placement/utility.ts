@@ -673,6 +673,9 @@ export class Utility {
     const { cluster, surroundings } = this.#options;
     const counted = this.weights.expected(this.#measure(resource, now, this.#rates).fill(0, 2 * SPEEDS));
     if (requests < CLAIMED.factor * counted * this.#horizonS) return false;
+    const rate = requests / this.#horizonS;
+    if (this.counts.explains(resource, rate, now) || cluster.counts.explains(resource, rate, now))
+      return false;
     // Files that are only in demand at other PoPs have their own classes, because many belong to sweeps and live streams.
     const isForeign = !this.counts.has(resource);
     const silence = (isForeign ? cluster.counts : this.counts).silence(resource, now);

@@ -73,6 +73,7 @@ test('simulate prints one JSON object with all keys and policies', async () => {
         'byteHitRatio',
         'coldMisses',
         'coldMissesAvoided',
+        'originRequests',
         'originBytes',
         'peerBytes',
       ],
@@ -236,8 +237,8 @@ test('simulate says that parents bring the gain if no URL repeats', async () => 
 });
 
 test.each([
-  [200, 0.995, 0.997],
-  [40, 0.975, 0.985],
+  [200, 0.997, 0.998],
+  [40, 0.98, 0.995],
 ])(
   'simulate keeps the file of a daily peak of %i requests fresh on a forecast',
   async (readers, without, presage) => {
@@ -248,7 +249,7 @@ test.each([
     const text = await run({ ...tableOf('menu.csv', rows), pops: '1', lifetime: '1h' });
     const { policies } = JSON.parse(text) as { policies: ReplayOutcome[] };
     const hits = Object.fromEntries(policies.map(({ policy, hitRatio }) => [policy, hitRatio]));
-    // The cycle is known after three days.
+    // The cycle is known after three days. Until pauses have lost their credit, the counts keep the file fresh too.
     expect(hits).toMatchObject({ 'no-forecasts': without, presage });
   },
 );
