@@ -101,7 +101,10 @@ describe('PoPs of different releases', () => {
   it('gossip in the newest version while a member is down that they have never met', async () => {
     const first = await release([2, 1]);
     const down = await release([2, 1], first);
-    await until('its record', () => first.known().includes(down.self));
+    await until('its certificate', () => first.known().includes(down.self));
+    // A PoP is known before its record has arrived. These calls begin after that exchange.
+    await first.call(down);
+    await down.call(first);
     await running.pop()?.close();
     const last = await release([2, 1], first);
     await until('the record is passed on', () => last.known().includes(down.self));
