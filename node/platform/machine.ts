@@ -1,4 +1,5 @@
 import type { World } from '../../protocol/core/ports/world.ts';
+import { meterReads } from './inflow.ts';
 import { type LoopLag, LoopLagMonitor } from './loop-lag.ts';
 import { type Memory, MemoryMonitor } from './memory.ts';
 import { OpenFiles } from './open-files.ts';
@@ -13,13 +14,17 @@ export interface Machine {
 }
 
 /** Measures this process from the calling thread, until `memory` is closed. `totalBytes` is `memory.total`. */
-export const realMachine = (
+export function realMachine(
   totalBytes: number | undefined,
   world: Pick<World, 'clock' | 'metrics'>,
-): Machine & { readonly memory: MemoryMonitor } => ({
-  memory: new MemoryMonitor(totalBytes, world),
-  files: new OpenFiles(world.metrics),
-  loop: new LoopLagMonitor(),
-  // The tick lets it follow whatever else this turn schedules, such as a response for an HTTP thread.
-  yieldTurn: () => new Promise((resolve) => process.nextTick(setImmediate, resolve)),
-});
+): Machine & { readonly memory: MemoryMonitor } {
+  const memory = new MemoryMonitor(totalBytes, world);
+  meterReads((bytes) => memory.took(bytes));
+  return {
+    memory,
+    files: new OpenFiles(world.metrics),
+    loop: new LoopLagMonitor(),
+    // The tick lets it follow whatever else this turn schedules, such as a response for an HTTP thread.
+    yieldTurn: () => new Promise((resolve) => process.nextTick(setImmediate, resolve)),
+  };
+}

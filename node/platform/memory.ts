@@ -2,13 +2,14 @@ import { getHeapStatistics } from 'node:v8';
 import { isMainThread } from 'node:worker_threads';
 import { attempt } from '../../protocol/core/attempt.ts';
 import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
-import { sleep, untilTick } from '../../protocol/core/ports/waiting.ts';
+import { untilTick } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../protocol/core/token-bucket.ts';
 import { machineBytes } from '../config/cgroups.ts';
 import { reserveOf } from '../config/memory.ts';
 import { trimAllocator } from './allocator.ts';
 import { collectGarbage } from './garbage.ts';
+import { holdReads } from './inflow.ts';
 import { freeIdle } from './piece-pool.ts';
 
 /** Interval between measurements: the time in which clients could take all spare memory, within bounds. */
@@ -36,6 +37,8 @@ const COLLECTING_SHARE = { short: 0.02, exhausted: 0.2 };
 const GROWTH_SHARE = 0.02;
 /** Interval of forced collections while memory is short but does not grow, real ms. */
 const RETRY_MS = 10_000;
+/** Time in which a closed connection ends its requests, and these close their connections to origins, real ms. */
+const CLOSING_MS = 20;
 
 /** By how much memory is beyond each level. Zero or less if it has not reached that one. */
 export interface Lack {
@@ -50,14 +53,14 @@ export interface Memory {
   readonly isExhausted: boolean;
   readonly limit: Limit;
   /**
-   * Counts bytes of a response. Returns a promise if it must pause. Its start pauses only if memory is exhausted, or a
+   * Counts bytes of a response. Returns a promise if it must pause. Its start pauses only while memory is exhausted, or a
    * picture would wait for the next piece of every download.
    */
   received(bytes: number, isStart: boolean): Promise<void> | undefined;
   /** Counts memory that a client has made this thread take. One turn of the event loop can take too much to wait for a timer. */
   took(bytes: number): void;
-  /** Adds a function that frees memory. It is called ten times per second while memory is short. */
-  onShort(shed: (lack: Lack) => void): void;
+  /** Adds a function that closes connections, and returns whether it has. It is called ten times per second while memory is short. */
+  onShort(shed: (lack: Lack) => boolean): void;
 }
 
 /** What the system and V8 tell about the memory of a process, and their ways to free some. */
@@ -71,6 +74,8 @@ export interface ProcessMemory {
   collectGarbage(): void;
   /** Returns free memory to the operating system. */
   trim(): void;
+  /** Stops this thread's reads from clients and origins, until the result is called. */
+  holdReads(): () => void;
 }
 
 const OWN_MEMORY: ProcessMemory = {
@@ -81,6 +86,7 @@ const OWN_MEMORY: ProcessMemory = {
   },
   freeIdle,
   collectGarbage,
+  holdReads,
   trim() {
     if (isMainThread) void trimAllocator();
   },
@@ -101,7 +107,11 @@ export class MemoryMonitor implements Memory {
   /** Whether load was shed since the last forced collection. */
   #hasShed = false;
   #lack: Lack = { exhaustedBytes: 0, criticalBytes: 0 };
-  readonly #sheds: ((lack: Lack) => void)[] = [];
+  readonly #sheds: ((lack: Lack) => boolean)[] = [];
+  /** Set while this thread reads nothing. */
+  #resumeReads: (() => void) | undefined;
+  /** Each continues a response when memory is no longer exhausted. */
+  readonly #pausedStarts = new Set<() => void>();
   #cancel: (() => void) | undefined;
 
   /** Without `totalBytes`, the limit is the memory of the container or the machine. */
@@ -124,8 +134,7 @@ export class MemoryMonitor implements Memory {
   }
 
   received(bytes: number, isStart: boolean): Promise<void> | undefined {
-    this.#unmeasuredBytes += bytes;
-    if (this.#unmeasuredBytes >= SAMPLE_BYTES) this.#measure();
+    this.took(bytes);
     const now = this.#clock.monotonic();
     if (this.#rate.take(now, bytes)) return undefined;
     // Charge nothing for bytes that do not pause, or a stream of pictures would run up a debt that stops all downloads.
@@ -133,7 +142,14 @@ export class MemoryMonitor implements Memory {
     // A count alone, because a forced collection would cost more than this pause.
     this.#countPause();
     this.#rate.spend(now, bytes);
-    return sleep(this.#clock, this.#rate.delayMs(now));
+    const { promise, resolve } = Promise.withResolvers<void>();
+    // End the pause of a start early. The debt may be that of a thousand responses whose connections are then cut.
+    if (isStart) this.#pausedStarts.add(resolve);
+    this.#clock.after(this.#rate.delayMs(now), () => {
+      this.#pausedStarts.delete(resolve);
+      resolve();
+    });
+    return promise;
   }
 
   took(bytes: number): void {
@@ -143,7 +159,7 @@ export class MemoryMonitor implements Memory {
     if (this.isExhausted) this.#shed();
   }
 
-  onShort(shed: (lack: Lack) => void): void {
+  onShort(shed: (lack: Lack) => boolean): void {
     this.#sheds.push(shed);
   }
 
@@ -162,18 +178,37 @@ export class MemoryMonitor implements Memory {
     if (this.spareBytes <= 0) this.#shed();
   }
 
+  /**
+   * A closed connection frees its memory only in a later turn of the event loop, and only after a collection. One turn can
+   * read the responses to thousands of requests that began while memory was ample. So after a critical cut, the thread
+   * reads nothing until that memory is free.
+   */
   #shed(): void {
-    for (const shed of this.#sheds) shed(this.#lack);
+    if (this.#resumeReads) return;
+    const hasClosed = this.#sheds.map((shed) => shed(this.#lack)).includes(true);
+    if (!hasClosed || this.#lack.criticalBytes <= 0) return;
+    this.#resumeReads = this.#process.holdReads();
+    this.#clock.after(CLOSING_MS, () => {
+      this.#collect();
+      this.#process.trim();
+      this.#resumeReads?.();
+      this.#resumeReads = undefined;
+    });
   }
 
   #collectIfDue(resident: number): void {
-    const startedAt = this.#clock.monotonic();
     const last = this.#collected;
     const nextAt = last.at + last.tookMs / COLLECTING_SHARE[this.isExhausted ? 'exhausted' : 'short'];
     const hasGrown = resident > last.resident + GROWTH_SHARE * this.limit.max;
     const isShort = this.spareBytes <= 0 || this.#hasShed;
-    if (!isShort || startedAt < nextAt + (hasGrown ? 0 : RETRY_MS)) return;
-    // V8 does not know the limit, and would keep garbage for much longer.
+    const isDue = this.#clock.monotonic() >= nextAt + (hasGrown ? 0 : RETRY_MS);
+    if (isShort && isDue && !this.#resumeReads) this.#collect();
+  }
+
+  /** V8 does not know the limit, and would keep garbage for much longer. */
+  #collect(): void {
+    const startedAt = this.#clock.monotonic();
+    this.#process.freeIdle();
     this.#process.collectGarbage();
     this.#hasShed = false;
     const tookMs = this.#clock.monotonic() - startedAt;
@@ -202,6 +237,10 @@ export class MemoryMonitor implements Memory {
     this.#unmeasuredBytes = 0;
     this.#lack = { exhaustedBytes: -below(LEFT_SHARE.exhausted), criticalBytes: -below(LEFT_SHARE.critical) };
     this.isExhausted = this.#lack.exhaustedBytes >= 0;
+    if (!this.isExhausted) {
+      for (const resume of this.#pausedStarts) resume();
+      this.#pausedStarts.clear();
+    }
     this.spareBytes = below(1);
     const spare = Math.max(0, this.spareBytes);
     const perSecond = Math.max(DOWNLOAD_RATE.least, DOWNLOAD_RATE.perSpareByte * spare);

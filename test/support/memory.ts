@@ -17,7 +17,7 @@ export class SetMemory implements Memory {
     },
     record: () => undefined,
   };
-  readonly #sheds = [] as ((lack: Lack) => void)[];
+  readonly #sheds = [] as ((lack: Lack) => boolean)[];
 
   /** Sets the level, and reports it as a measurement would. */
   measure(level: 'ample' | 'short' | 'exhausted' | 'critical', lackingBytes = 1): void {
@@ -33,7 +33,7 @@ export class SetMemory implements Memory {
   readonly received = () => undefined;
   readonly took = () => undefined;
 
-  onShort(shed: (lack: Lack) => void): void {
+  onShort(shed: (lack: Lack) => boolean): void {
     this.#sheds.push(shed);
   }
 }

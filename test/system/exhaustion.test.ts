@@ -7,14 +7,17 @@ import { peakMiBOf } from '../bench/crowds/contenders.ts';
 import { type Daemon, http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { GREETING, get, initialWindow, join } from '../integration/http/http2/raw-client.ts';
 import { startOrigin } from '../integration/http/origin.ts';
+import { IS_LONG } from '../support/programs.ts';
 import { elapse } from '../support/real-time.ts';
 import { hasLoopbackNetwork } from '../support/system.ts';
 
 const [HOSTILE, VISITOR] = ['127.0.66.1', '127.0.7.1'];
 const BODY = Buffer.alloc(200_000);
 
-async function start(flags: string[], launcher?: string[]): Promise<Daemon> {
-  const origin = await startOrigin(({ url = '' }, response) => {
+/** The origin answers the requests for `/private/late/` when `late` has resolved. */
+async function start(flags: string[], launcher?: string[], late?: Promise<void>): Promise<Daemon> {
+  const origin = await startOrigin(async ({ url = '' }, response) => {
+    if (url.startsWith('/private/late/')) await late;
     if (url.startsWith('/events'))
       response.writeHead(200, { 'content-type': 'text/event-stream' }).write(':\n\n');
     else
@@ -84,15 +87,20 @@ describe.runIf(hasLoopbackNetwork()).each([
 ])('A PoP that serves clients in %s', (_, threads, memoryMiB) => {
   const flags = ['--http-threads', threads, '--memory-total', `${memoryMiB}MiB`];
 
-  it('serves others within its memory, beside 128 unread streams on each of 2,000 connections', async () => {
-    const pop = await start(flags);
-    const streams = (number: number) =>
-      Array.from({ length: 128 }, (_, at) => get(2 * at + 1, `/private/${number}/${at}`));
-    await attack(pop, 2_000, (number) => join(GREETING, initialWindow(0), ...streams(number)));
-    await expect.poll(() => rejected(pop, 'thread.buffers')).toBeGreaterThan(0);
-    for (let round = 0; round < 10; round += 1) await visit(pop, `page${round}`);
-    expect(await peakMiBOf(pop.process.pid)).toBeLessThanOrEqual(memoryMiB);
-  });
+  it.each([['at once', 'soon'], ...(IS_LONG ? [['all together, after the last connection', 'late']] : [])])(
+    'serves others within its memory, beside 128 unread streams on each of 2,000 connections, answered %s',
+    async (_, folder) => {
+      const late = Promise.withResolvers<void>();
+      const pop = await start(flags, undefined, late.promise);
+      const streams = (number: number) =>
+        Array.from({ length: 128 }, (_, at) => get(2 * at + 1, `/private/${folder}/${number}/${at}`));
+      await attack(pop, 2_000, (number) => join(GREETING, initialWindow(0), ...streams(number)));
+      await expect.poll(() => rejected(pop, 'thread.buffers')).toBeGreaterThan(0);
+      late.resolve();
+      for (let round = 0; round < 10; round += 1) await visit(pop, `page${round}`);
+      expect(await peakMiBOf(pop.process.pid)).toBeLessThanOrEqual(memoryMiB);
+    },
+  );
 
   it('serves others within its memory, beside unread pipelines', async () => {
     const pop = await start(flags);

@@ -184,7 +184,6 @@ export class Http2Streams {
     else {
       if (content.length === 0 && !isLast) this.#host.overhead.waste();
       body.window -= payload.length;
-      this.#deps.buffers.memory.took(payload.length);
       if (!body.add(content, isLast)) this.#reject(id, ERROR.protocol);
     }
   }

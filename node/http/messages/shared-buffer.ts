@@ -1,5 +1,6 @@
 import { Socket } from 'node:net';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import { countRead, trackReads } from '../../platform/inflow.ts';
 
 /** Read buffer for all connections of a thread. Sharing is safe because each read is processed synchronously. */
 const LONG_BUFFER = Buffer.alloc(PIECE_BYTES);
@@ -33,12 +34,18 @@ export function readIntoSharedBuffer(
     return () => socket.off('data', listener);
   }
   Reflect.set(socket, BUFFER, LONG_BUFFER);
-  Reflect.set(socket, CALLBACK, (length: number) => void received(LONG_BUFFER, length));
+  Reflect.set(socket, CALLBACK, (length: number) => {
+    received(LONG_BUFFER, length);
+    countRead(length);
+  });
   socket._handle.useUserBuffer(SHARED_BUFFER);
-  return () =>
+  const forget = trackReads(socket);
+  return () => {
+    forget();
     Reflect.set(socket, CALLBACK, (length: number) =>
       socket.push(Buffer.from(LONG_BUFFER.subarray(0, length))),
     );
+  };
 }
 
 /** Sets the length of the reads of `readIntoSharedBuffer`. Long ones save time, but a slow reader keeps them in memory. */

@@ -80,6 +80,7 @@ export class VirtualMachine {
       freeIdle: nothing,
       collectGarbage: nothing,
       trim: nothing,
+      holdReads: () => nothing,
     });
     // All who yield during a turn resume together at its end.
     let turn: Promise<void> | undefined;

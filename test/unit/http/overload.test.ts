@@ -126,6 +126,60 @@ describe('When memory runs short', () => {
     expect(memory.received(MIB, false)).toBeUndefined();
   });
 
+  /** A monitor for 512 MiB, which notes what it asks of its process. */
+  function monitored() {
+    const [clock, calls, process] = [new StepClock(), [] as string[], { resident: 200 * MIB }];
+    const note = (call: string) => () => void calls.push(call);
+    const memory = new MemoryMonitor(
+      512 * MIB,
+      { ...world, clock },
+      {
+        machineBytes: () => 0,
+        measure: () => ({ ...process, heap: 0, heapMax: Number.POSITIVE_INFINITY }),
+        freeIdle: () => undefined,
+        trim: () => undefined,
+        collectGarbage: note('collect'),
+        holdReads() {
+          calls.push('hold');
+          return note('resume');
+        },
+      },
+    );
+    memory.close();
+    return { clock, calls, process, memory };
+  }
+
+  it.each([
+    { residentMiB: 490, closes: true, expected: ['cut', 'hold', 'collect', 'resume'] },
+    { residentMiB: 490, closes: false, expected: ['cut', 'cut'] },
+    { residentMiB: 450, closes: true, expected: ['cut', 'cut'] },
+  ])(
+    'reads stop only for a critical cut, until its memory is free: $residentMiB MiB, $closes',
+    async ({ residentMiB, closes, expected }) => {
+      const { clock, calls, process, memory } = monitored();
+      memory.onShort(() => calls.push('cut') > 0 && closes);
+      process.resident = residentMiB * MIB;
+      memory.took(2 * MIB);
+      void memory.received(2 * MIB, false);
+      await clock.advance(50);
+      expect(calls).toEqual(expected);
+    },
+  );
+
+  it('a page does not pay the debt of others once it is no longer exhausted', async () => {
+    const { process, memory } = monitored();
+    const resumed: string[] = [];
+    process.resident = 450 * MIB;
+    void memory.received(200 * MIB, false)?.then(() => resumed.push('download'));
+    void memory.received(100_000, true)?.then(() => resumed.push('page'));
+    await settled();
+    expect(resumed).toEqual([]);
+    process.resident = 420 * MIB;
+    memory.took(2 * MIB);
+    await settled();
+    expect(resumed).toEqual(['page']);
+  });
+
   it('idle buffers are freed while it is short', () => {
     const piece = pooled(MIB);
     recycle(piece);
