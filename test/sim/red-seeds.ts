@@ -23,13 +23,6 @@ export const RED_SEEDS: readonly RedSeed[] = [
   },
   {
     world: 'logins',
-    seed: 290_050,
-    basic: true,
-    what: /^effect: a request for the rest of a body renews a session too late for its client$/,
-    cause: "The rest of a body is requested with its client's cookies, when the head has left.",
-  },
-  {
-    world: 'logins',
     seed: 2_000_006,
     what: /^effect: a one-time picture is used up, by a preset that omits cookies$/,
     cause: 'A preset requests a picture without cookies, and again with them if it cannot be stored.',

@@ -34,6 +34,7 @@ import type { SharedRequest } from '../fill.ts';
 import { fillFor } from '../fill-request.ts';
 import type { Fills } from '../fills.ts';
 import { sharedRequest, withoutUnkeyed } from '../requests.ts';
+import { carriesSession } from '../sessions.ts';
 import { growingSizeOf } from '../url-records.ts';
 import { checkedRanges } from './checked-ranges.ts';
 import { JoinedRanges, RECENT_MS } from './joined-ranges.ts';
@@ -347,13 +348,12 @@ export class Slices {
         query: hasQuery,
         shareable: head.source.isReusable === true && !request.hasAuthorization && !signed,
       });
+    const sent = this.#requestFor(exchange, head.fields, file);
     const reading = fillFor(
       // A child has decided how far its own reader will go.
       request.range && !(child && request.conditions.ifRange !== undefined) ? 'client' : 'download',
-      this.#requestFor(exchange, head.fields, file),
-      {
-        skipsPeers: isParticular(file.variant),
-      },
+      sent,
+      { skipsPeers: isParticular(file.variant) },
     );
     return new SliceReader(this.#context, this.#fills, file, reading, {
       begunAt,
@@ -361,7 +361,9 @@ export class Slices {
       fence,
       beforeFetch: permit.beforeFetch,
       // Fetch the rest of the slice if it will be read: the reader of a segment goes on, but one that seeks does not.
+      // No client waits for that response, so the request must not carry a session, which the origin might renew.
       completes: ({ key16 }, { start, end }) =>
+        !carriesSession(sent) &&
         !this.#isGrowing(exchange) &&
         (file.size <= HUGE_BYTES ||
           (end - start > SMALL_BYTES && end < file.size) ||
