@@ -26,6 +26,10 @@ const SAMPLE = { ms: 1_500, bytes: 16 * SLICE_BYTES };
 const TRIAL_MS = 8 * SAMPLE.ms;
 /** The factor by which a trial must be faster. */
 const GAIN = 1.25;
+/** A trial takes bandwidth from the other readers of its source, so their share must be this many times the present rate. */
+const SHARE_GAIN = 2;
+/** Samples that must all be slow, which take as long as a trial. On a long path, TCP needs seconds to find or regain its speed. */
+const SLOW_SAMPLES = 3;
 
 /** How far a child has come. */
 export interface Progress {
@@ -49,8 +53,8 @@ export class Member {
   isShunned = false;
   /** Monotonic ms. */
   finishedAt: number | undefined;
-  /** Bytes per ms of waiting: the last sample, and that before the last futile trial. */
-  rate: number | undefined;
+  /** Bytes per ms of waiting: the last samples, and the rate before the last futile trial. */
+  rates: readonly number[] = [];
   triedAt = Number.POSITIVE_INFINITY;
   #since: Progress | undefined;
   #isWarm = false;
@@ -74,7 +78,7 @@ export class Member {
   }
 
   forgetRate(): void {
-    [this.rate, this.#since, this.#isWarm] = [undefined, undefined, false];
+    [this.rates, this.#since, this.#isWarm] = [[], undefined, false];
   }
 }
 
@@ -117,7 +121,7 @@ export class RelayList {
     const rate = member.sample(progress);
     const trial = this.#trial;
     if (rate === undefined || (trial && trial.member !== member)) return;
-    member.rate = rate;
+    member.rates = [...member.rates, rate].slice(-SLOW_SAMPLES);
     this.#trial = undefined;
     if (!trial) this.#beginTrial();
     else if (rate > GAIN * trial.rate) trial.relay.isShunned = true;
@@ -129,13 +133,17 @@ export class RelayList {
 
   #beginTrial(): void {
     const trials = [...this.#members].flatMap((member) => {
-      const { source: relay, rate, end, position, triedAt } = member;
-      if (!relay || rate === undefined || rate >= triedAt / 2 || end - position < rate * TRIAL_MS) return [];
+      const { source: relay, rates, end, position, triedAt } = member;
+      const rate = Math.max(...rates);
+      const isSlow = rates.length === SLOW_SAMPLES && rate < triedAt / 2 && end - position >= rate * TRIAL_MS;
+      if (!relay || !isSlow) return [];
       const source = pathOf(relay.source).find((one) => this.#mayRelay(one, member));
       // A relay can pass on what it receives. Nothing is known about the parent, or one that has all slices.
       const isKnown = source !== undefined && source.finishedAt === undefined;
-      const share = isKnown ? (source.rate ?? 0) / (this.#readersOf(source) + 1) : Number.POSITIVE_INFINITY;
-      return GAIN * rate < share ? [{ member, relay, rate, source, isKnown }] : [];
+      const share = isKnown
+        ? (source.rates.at(-1) ?? 0) / (this.#readersOf(source) + 1)
+        : Number.POSITIVE_INFINITY;
+      return SHARE_GAIN * rate < share ? [{ member, relay, rate, source, isKnown }] : [];
     });
     // Of two slow PoPs in a row, the second is more likely to be only the victim.
     const trial = trials.findLast(({ isKnown }) => isKnown) ?? trials[0];

@@ -16,7 +16,7 @@ function listOf(count: number, size: number) {
 const depthOf = ({ source }: Member): number => (source ? 1 + depthOf(source) : 1);
 
 /** Runs a list over links of these rates, MiB/s, and returns when each child has the file, s. The parent has 10. */
-function race(links: readonly { up: number; down: number }[], mib: number) {
+function race(links: readonly { up: number; down: number; slowMs?: number }[], mib: number) {
   const { list, members } = listOf(links.length, mib * MIB);
   const positions = new Map(members.map((member) => [member, 0]));
   const seconds = new Map<Member, number>();
@@ -29,7 +29,8 @@ function race(links: readonly { up: number; down: number }[], mib: number) {
       const up = source ? links[Number(source.pop)]!.up : 10;
       const unused = (one: Member) => Math.min(links[Number(one.pop)]!.down, up / readers.length);
       const left = readers.reduce((rest, one) => rest - (one === member ? 0 : unused(one)), up);
-      const step = (Math.min(left, links[at]!.down) * MIB) / 10;
+      const { down, slowMs = 0 } = links[at]!;
+      const step = (Math.min(left, ms < slowMs ? 1 : down) * MIB) / 10;
       const position = Math.min(positions.get(member)! + step, source ? positions.get(source)! : mib * MIB);
       positions.set(member, position);
       list.progress(member, { position, waitedMs: ms });
@@ -52,6 +53,10 @@ describe('A list of relays', () => {
 
   it('makes no trial in a short transfer between equal PoPs', () => {
     expect(race([FAST, FAST, FAST, FAST], 64).trials).toBe(0);
+  });
+
+  it('makes no trial while a long path finds its speed', () => {
+    expect(race([FAST, FAST, { ...FAST, slowMs: 4_500 }, FAST], 64).trials).toBe(0);
   });
 
   it('lets no thin link slow the others for long', () => {
