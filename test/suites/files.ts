@@ -36,6 +36,7 @@ export const RELEASE_ONLY = [
     'fronts/lease',
     'fronts/varnish',
     'migrations/kill',
+    'preload/huge',
     'real/apt',
     'real/mistakes',
     'real/npm',
