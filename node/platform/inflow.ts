@@ -4,7 +4,7 @@ interface ReadingSocket extends Socket {
   readonly _handle?: { readonly reading?: boolean; readStop?(): number; readStart?(): number } | null;
 }
 
-/** The sockets whose reads can be held back. Each thread has its own. */
+/** The sockets whose reads can be held back. Each thread has its own, and keeps none unless its memory is measured. */
 const sockets = new Set<ReadingSocket>();
 let meter: ((bytes: number) => void) | undefined;
 
@@ -18,7 +18,7 @@ export const countRead = (bytes: number): void => meter?.(bytes);
 /** Lets `holdReads` stop a socket, until that closes or the result is called. */
 export function trackReads(socket: Socket): () => void {
   const forget = (): void => void sockets.delete(socket);
-  sockets.add(socket.on('close', forget));
+  if (meter) sockets.add(socket.on('close', forget));
   return forget;
 }
 

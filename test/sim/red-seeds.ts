@@ -14,6 +14,12 @@ export interface RedSeed {
 
 export const RED_SEEDS: readonly RedSeed[] = [
   {
+    world: 'crowds',
+    seed: 4_100_017,
+    what: /^an edition with the same ETag is served after a write, by a PoP that was down$/,
+    cause: 'A PoP that starts without its peers revalidates, and a write that has kept the ETag gives a 304.',
+  },
+  {
     world: 'logins',
     seed: 4,
     basic: true,

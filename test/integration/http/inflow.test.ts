@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 import { readIntoSharedBuffer } from '../../../node/http/messages/shared-buffer.ts';
-import { holdReads } from '../../../node/platform/inflow.ts';
+import { holdReads, meterReads } from '../../../node/platform/inflow.ts';
 
 /** Returns a socket that reads like those of a PoP, and a function that sends it a text. */
 async function pair(log: string[]) {
@@ -21,6 +21,10 @@ async function pair(log: string[]) {
 
 it('holds reads back, and afterwards leaves a socket paused that its owner has paused meanwhile', async () => {
   const log: string[] = [];
+  let metered = 0;
+  meterReads((bytes) => {
+    metered += bytes;
+  });
   const [held, paused] = [await pair(log), await pair(log)];
   const resume = holdReads();
   await Promise.all([held.send('held'), paused.send('paused')]);
@@ -31,4 +35,5 @@ it('holds reads back, and afterwards leaves a socket paused that its owner has p
   await expect.poll(() => log).toEqual(['new', 'held']);
   paused.socket.resume();
   await expect.poll(() => log).toEqual(['new', 'held', 'paused']);
+  expect(metered).toBeGreaterThanOrEqual(log.join('').length);
 });

@@ -20,7 +20,7 @@ const MARK_SEEDS = [342, 371, 372, 379, 385, 388, 390, 398, 408, 962, 1_172];
 /** These have twists, unlike the seeds above. */
 const TWISTED_SEEDS = [
   1_000_096, 1_000_243, 1_000_244, 1_000_250, 2_000_039, 2_000_137, 2_000_173, 2_000_332, 2_000_398,
-  2_000_503, 2_000_506, 2_000_507, 2_000_530, 2_000_576, 2_000_741,
+  2_000_503, 2_000_506, 2_000_507, 2_000_530, 2_000_576, 2_000_741, 4_100_004, 4_100_062,
 ];
 
 it('no oracle objects to the pinned seeds, which reach every way of a body and every wait', async () => {

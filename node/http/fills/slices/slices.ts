@@ -230,7 +230,8 @@ export class Slices {
       // The origin may refuse a slice to guests, or add a member's cookie. Only a comparison can then continue the range.
       const mayLackSlices = isPartial || !isFromStore;
       const isMember = request.lane === 'personal' || request.lane === 'authorized';
-      const isCompared = end - start === file.size || (mayLackSlices && isMember);
+      // The same holds for any long range that a hard purge overtakes.
+      const isCompared = end - start > 2 * SLICE_BYTES || (mayLackSlices && isMember);
       const pieces = new BodyReader(
         first,
         { start, end },

@@ -12,6 +12,8 @@ const PATIENCE_MS = { usual: 29_000, short: 9_000 };
 const AFTERMATH_MS = 2_000;
 /** Time for which a download stays open without its client: 2 s at its PoP, and 2 s more at the parent, ms. */
 const ABANDONED_MS = 4_000;
+/** Lifetime of a 404 under the preset `static`, ms. */
+const STATIC_404_MS = 10_000;
 
 export function* judgeRefusals(evidence: Evidence): Generator<Finding> {
   for (const exchange of evidence.history.exchanges) {
@@ -31,10 +33,12 @@ function mayRefuse(evidence: Evidence, exchange: Exchange, status: number): bool
   const { setup, history } = evidence;
   const { visit, path, start } = exchange;
   if (status === 403) return isForbidden(exchange);
+  // A stored 404 is current within its lifetime.
+  const absentMs = AFTERMATH_MS + (setup.site.preset === 'static' ? STATIC_404_MS : 0);
   if (status === 404)
     return revisionsOf(history, path).some(
       (revision, at, all) =>
-        (all[at + 1]?.at ?? start) + AFTERMATH_MS >= start &&
+        (all[at + 1]?.at ?? start) + absentMs >= start &&
         !editionFor(setup, exchange, revision, visit.person),
     );
   if (status === 429 && isAboveLimit(evidence, exchange)) return true;
