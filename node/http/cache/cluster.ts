@@ -110,6 +110,8 @@ export interface ParentRequest extends Pick<ChildRequest, 'path' | 'headers' | '
   readonly interim: OriginRequest['interim'];
   /** Whether a response is one for all clients, and so may continue another. */
   isShareable(response: OriginResponse): boolean;
+  /** See `OriginRequest.trustsValidator`. */
+  trustsValidator(response: Fields): boolean;
   /** Sends it to the origin, with other headers, if the parents fail during the body. */
   direct(headers: Fields): Promise<OriginResponse>;
 }

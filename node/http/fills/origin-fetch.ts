@@ -16,6 +16,7 @@ import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
 import { lacksOffer, offerOf } from '../semantics/offered-codings.ts';
 import { ADDRESS_FIELD } from '../semantics/request-fields.ts';
+import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { withImpliedVary, withRuledVary } from '../semantics/variants.ts';
 import type { UpstreamRequest } from './fill.ts';
 import { ownAddressOf } from './requests.ts';
@@ -41,6 +42,10 @@ export const isBeforeMove = ({ deps }: EdgeContext, { site, name }: Resolved): b
 /** Whether a request has gone to an origin that its site has left. */
 export const isOfFormerOrigin = ({ deps }: EdgeContext, ticket: FetchTicket): boolean =>
   ticket.configHash === FORMER_CONFIG || deps.index.isSetAside(ticket);
+
+/** Whether a purge, a write or a move has come after a request. The file may then have other bytes under its validator. */
+export const isOvertaken = (context: EdgeContext, ticket: FetchTicket, response: Fields): boolean =>
+  context.deps.index.purgedSince(ticket, surrogateKeysOf(response)) || isOfFormerOrigin(context, ticket);
 
 export interface Sending
   extends Pick<
@@ -102,6 +107,7 @@ async function fetchOnce(
       signal: how.signal,
       queued: how.queued,
       attendance: how.attendance,
+      trustsValidator: (first) => !isOvertaken(context, ticket, first),
       interim(status, hints) {
         if (status === 103) hintedAt.set(resolved.key16, demand.now());
         how.interim?.(status, hints);

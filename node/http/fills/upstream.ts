@@ -26,7 +26,7 @@ import type { Fill, FillOutcome, FillRequest } from './fill.ts';
 import { extentOf, isOwnRequest, lacksCredentials, mayUseParent, peerUseOf } from './fill-request.ts';
 import { hedged } from './hedged-pull.ts';
 import type { FetchedManifest, Manifests } from './manifests.ts';
-import { fetchDirectly, isBeforeMove, keyed, ticketFor } from './origin-fetch.ts';
+import { fetchDirectly, isBeforeMove, isOvertaken, keyed, ticketFor } from './origin-fetch.ts';
 import type { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
 import { likeClientsOf } from './requests.ts';
@@ -354,6 +354,7 @@ export class Upstream {
       headers: [...request.headers, ...fields],
       signal: fill.waiters.signal,
       isShareable: (response) => isShareablePart(this.#context, request.resolved, response),
+      trustsValidator: (first) => !isOvertaken(this.#context, ticket, first),
       direct: async (headers) => (await this.#send({ ...request, headers }, [], fill)).response,
     });
     const answer = await during(request.requester.stopwatch, 'peer', asking);

@@ -65,6 +65,7 @@ function copyOf(
     isDispensable: request.isDispensable,
     onLate: request.onLate,
     fills: request.fills,
+    trustsValidator: request.trustsValidator,
     isPassed: request.isPassed,
     signal: request.signal,
     signIn: request.signIn,

@@ -35,6 +35,8 @@ export interface OriginRequest {
   readonly onLate?: (() => void) | undefined;
   /** Set if the response is meant for the store. The caller checks the version of a slice. */
   readonly fills?: 'resource' | 'slice' | undefined;
+  /** Whether the validator of a response with these fields still names its bytes. Without it, only a comparison continues a body. */
+  readonly trustsValidator?: ((response: Fields) => boolean) | undefined;
   /** Whether a client's request is passed on; see `OriginOptions.passConnections`. */
   readonly isPassed?: boolean | undefined;
   readonly signal?: Signal | undefined;

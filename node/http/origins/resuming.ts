@@ -34,6 +34,7 @@ export const resuming =
         stallMs: settings.originTimeout ?? pauseMs,
         attempts: origins.length,
         isShareable: isPublic,
+        isTrusted: () => request.trustsValidator?.(response.headers) === true,
         mayContinue: () => true,
         send: (fields) => send({ ...request, headers: fields }),
       });
@@ -67,8 +68,8 @@ export interface Continuation extends Pick<Sources<Buffer>, 'mayContinue'> {
   /** Sends the request to the next source. */
   send(headers: Fields): Promise<OriginResponse>;
   isShareable(response: OriginResponse): boolean;
-  /** Set if PoPs send the body. Whether they are still allowed to; otherwise only a comparison can continue it. */
-  isTrusted?(): boolean;
+  /** Whether the validator still names the bytes so far. Otherwise, only a comparison can continue them. */
+  isTrusted(): boolean;
 }
 
 /** Returns a response whose body outlives its origin server or parent; see `BodyReader`. */
@@ -79,7 +80,7 @@ export function continuedResponse(first: OriginResponse, how: Continuation): Ori
   let hasShortPieces = false;
   const offerOf = (response: OriginResponse): BodyOffer<Buffer> => ({
     ...response,
-    readers: () => (isTrusted?.() === false ? undefined : isShareable(response) ? 'all' : 'client'),
+    readers: () => (isTrusted() ? (isShareable(response) ? 'all' : 'client') : undefined),
     read: forwardOnly(
       response.body,
       response.length,
@@ -107,7 +108,7 @@ export function continuedResponse(first: OriginResponse, how: Continuation): Ori
       throw refusalOf(response);
     },
   };
-  const reader = new BodyReader(offerOf(first), placeOf(first), sources, isTrusted && new BodyChecksum());
+  const reader = new BodyReader(offerOf(first), placeOf(first), sources, new BodyChecksum());
   const close = (): void => {
     for (const response of responses) response.body.destroy();
   };

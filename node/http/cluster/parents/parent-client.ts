@@ -93,7 +93,9 @@ export class ParentClient {
       attempts: pops.length + 1,
       headers: request.headers,
       send: async (headers) => (await ask(headers))?.response ?? request.direct(headers),
-      isTrusted: () => sources.every(({ pop }) => this.#deps.audience.allows(file.site, pop)),
+      isTrusted: () =>
+        request.trustsValidator(first.response.headers) &&
+        sources.every(({ pop }) => this.#deps.audience.allows(file.site, pop)),
     });
     return { ...first, response, sources, list: () => last?.list() };
   }

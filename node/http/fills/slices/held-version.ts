@@ -128,10 +128,12 @@ export class HeldVersion {
   async load(key16: Key16): Promise<Replica | undefined> {
     const { index } = this.#context.deps;
     const fence = this.#reader?.fence;
-    // Let downloads in progress read purged slices. New ones cannot, because their head has a higher purge fence.
+    // Let downloads in progress read purged slices, but only those with the purge fence of their head. A slice with a lower
+    // one is from before a purge, and one with a higher one was fetched between two.
     const isRetained = (slice: Replica): boolean =>
       fence !== undefined &&
       coversFence(slice.fence, fence) &&
+      coversFence(fence, slice.fence) &&
       index.isTrusted(slice) &&
       index.isRetained(slice);
     // Around a move, a peer's slice is set aside whichever origin has sent it.

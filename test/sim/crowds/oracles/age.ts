@@ -138,7 +138,10 @@ export function whyOutdated(
   if (hasNewer(evidence, exchange, successor))
     return isTrusted() ? undefined : 'an older edition returns after a newer one';
   // A preset takes no file with a date to stay unchanged for longer than it has been.
-  const isGuessed = file.lifetime === 'unstated' && !setup.site.lifetime && file.validator === 'date';
+  // The edition of a mirror has its own, older date.
+  const isMirrored = exchange.runs[0]?.editions.some((edition) => edition.isMirrored);
+  const isGuessed =
+    file.lifetime === 'unstated' && !setup.site.lifetime && file.validator === 'date' && !isMirrored;
   const lifetimeMs = Math.min(
     evidence.lifetimeMsOf(file) ?? 0,
     isGuessed ? successor.at - served.at + 1_000 : Number.POSITIVE_INFINITY,
