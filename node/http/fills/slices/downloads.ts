@@ -81,9 +81,9 @@ export class Downloads {
       .sort((a, b) => b.place.next - a.place.next)[0];
   }
 
-  /** Whether an open or requested response will soon bring a slice. */
-  brings(slice: Slice, request: FillRequest): boolean {
-    return this.with(slice, request) !== undefined || this.#runWith(slice, request) !== undefined;
+  /** Whether an open or requested response will soon bring a slice. `tried` is one that has not done so. */
+  brings(slice: Slice, request: FillRequest, tried?: Download): boolean {
+    return (this.with(slice, request) ?? tried) !== tried || this.#runWith(slice, request) !== undefined;
   }
 
   /** Whether a relay may wait for a slice. `fill` is the one in progress. */

@@ -264,7 +264,7 @@ export class Slicer {
       if (turn) await turn;
       if (open && fits(open, wanted, fill)) return cutSlice(open, wanted, fill);
       // An earlier slice may have begun a run while this one waited.
-      if (isLate || hasWaited || !downloads.brings(slice, request)) break;
+      if (isLate || hasWaited || !downloads.brings(slice, request, open)) break;
     }
     if (request.list !== undefined) throw new PresageError('CONTENT_MISSING', 'a relay requests nothing');
     const parent = request.wantedUntil ? fill.route()?.pops[0] : undefined;

@@ -12,6 +12,8 @@ const LOCK_MS = 5_000;
 const RELAY_MS = 6_000;
 /** Bytes that PoPs send each other before they await an acknowledgment. */
 const WINDOW_BYTES = 2 * MIB;
+/** How far a download opens slices ahead of its reader. */
+const AHEAD_BYTES = 8 * MIB;
 const TROUBLES = ['outage', 'crash', 'partition', 'shortage', 'purge', 'write', 'change', 'move'] as const;
 
 export function* judgeDownloads(evidence: Evidence): Generator<Finding> {
@@ -46,6 +48,9 @@ function boundOf(evidence: Evidence, exchange: Exchange): number {
   const pulled = sum(others, (other) =>
     other.visit.file === PAGES ? 0 : Math.min(file.size, other.takenBytes + 8 * MIB),
   );
+  // A reader may join the response for another one, and then waits for the slices that this has opened ahead.
+  const isJoining = isSliced && others.some((other) => other !== exchange && other.path === exchange.path);
+  const aheadMs = isJoining ? AHEAD_BYTES / originBytesPerMs : 0;
   const flowingMs = Math.max(
     takenBytes / visit.bytesPerMs,
     (1_000 * ofClient) / (limits.bytesPerSecond ?? Number.POSITIVE_INFINITY),
@@ -58,6 +63,13 @@ function boundOf(evidence: Evidence, exchange: Exchange): number {
   const lockedMs = isSliced ? 0 : LOCK_MS;
   const relayMs = badRelay ? RELAY_MS : 0;
   return (
-    SLACK_MS + startMs + requests * requestMs + 1.25 * flowingMs + (read.pause?.ms ?? 0) + lockedMs + relayMs
+    SLACK_MS +
+    startMs +
+    aheadMs +
+    requests * requestMs +
+    1.25 * flowingMs +
+    (read.pause?.ms ?? 0) +
+    lockedMs +
+    relayMs
   );
 }

@@ -51,7 +51,14 @@ function mayRefuse(evidence: Evidence, exchange: Exchange, status: number): bool
 function mayBeCut(evidence: Evidence, exchange: Exchange): boolean {
   const isLostWithSource =
     !evidence.isResumable(exchange.file) && evidence.during(exchange, ['crash', 'partition']).length > 0;
+  // After a hard purge or a write, only a comparison at the origin can show that the rest belongs to the bytes sent.
+  const cannotCompare =
+    exchange.visit.pop === evidence.setup.cutOff &&
+    evidence
+      .during(exchange, ['purge', 'write'])
+      .some(({ path, action }) => path === exchange.path && !(action.type === 'purge' && action.isSoft));
   return (
+    cannotCompare ||
     isSilent(exchange) ||
     wouldMix(evidence, exchange) ||
     isLostWithSource ||
@@ -156,6 +163,8 @@ export function isCutOff(evidence: Evidence, exchange: Exchange): boolean {
       evidence.fetchesOf(exchange).some((fetch) => fetch.status === 403 && overlap(fetch, exchange)) ||
       // A range or a condition is passed on unless the response to it can be stored.
       ((!evidence.isSliced(file) || isForbidden(exchange)) && (read.range ?? condition) !== undefined) ||
+      // A request for an unstorable file is passed on until two have failed, and a new origin has no failures yet.
+      (file.lifetime === 'no-store' && evidence.during(exchange, ['move'], AFTERMATH_MS).length > 0) ||
       evidence.during(exchange, ['crash', 'partition'], 60_000).length > 0 ||
       lacksParent(evidence, exchange) ||
       evidence.lacks(exchange, 'memory'))
