@@ -203,6 +203,8 @@ export class Catalogue {
     const { key, key16, site } = ticket;
     if (!this.#options.trust.hasCurrentConfigHash(ticket)) return undefined;
     if (this.#purges.writes.isReportedAfter(key16, response.requestedAt)) return undefined;
+    // A parent's response would belong to the period in which its last byte arrived, however long after a move that was.
+    if (response.provenance && this.#options.trust.periods.isSetAside(ticket)) return undefined;
     const handle = this.#purges.handle({
       key,
       key16,
