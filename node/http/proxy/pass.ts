@@ -8,6 +8,7 @@ import { Cancellation, type Signal } from '../messages/cancellation.ts';
 import { bodiless } from '../messages/messages.ts';
 import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
 import { hasEvents } from '../semantics/media-types.ts';
+import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { withRuledVary } from '../semantics/variants.ts';
 import { detectingEndless } from './endless.ts';
 import { Upload } from './request-body.ts';
@@ -39,12 +40,13 @@ export async function askOrigin(
   const requestedAt = demand.now();
   await exchange.permit.beforeFetch();
   const upload = exchange.hasBody ? new Upload(context, exchange) : undefined;
-  const sent = needsHead
-    ? {
-        ...request,
-        signal: unless(exchange.permit.signal, () => upload?.isComplete !== false && needsHead()),
-      }
-    : request;
+  const sent: OriginRequest = {
+    ...request,
+    trustsValidator: (first) => !index.purgedSince(ticket, surrogateKeysOf(first)),
+    signal: needsHead
+      ? unless(exchange.permit.signal, () => upload?.isComplete !== false && needsHead())
+      : request.signal,
+  };
   const response = await (upload ? upload.send(sent) : origin.fetch(sent));
   const headers = exchange.bypass ? response.headers : withRuledVary(response, effectiveRules.settings.key);
   const keyed = headers === response.headers ? response : { ...response, headers };

@@ -11,7 +11,7 @@ import { BASE, HOST, preload } from './stage.ts';
 
 const SIZE = 3 * 1024 * MIB;
 const URL = `${BASE}weights.bin`;
-/** A quarter of the file. The PoPs are not told of it, so no limit of theirs can hide a growth. */
+/** A quarter of the file. It is not set as `memory.total`, because that limit would hide a growth. */
 const MEMORY_MIB = 768;
 const ZEROS = Buffer.alloc(MIB + 16);
 

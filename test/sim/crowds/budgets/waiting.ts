@@ -47,6 +47,8 @@ function boundOf(evidence: Evidence, exchange: Exchange): number {
   const others = history.exchanges.filter((other) => overlap(other, exchange, 1_000));
   const neighbors = others.filter(({ address }) => networkOf(address) === networkOf(exchange.address));
   let ms = wayMs(evidence, exchange) + neighbors.length / FETCHES_PER_MS.network;
+  // A request that has waited for a response of the former origin needs a second one.
+  if (evidence.during(exchange, ['move']).length > 0) ms += wayMs(evidence, exchange);
   // A parent takes 256 responses of a PoP, and 64 of one of its networks.
   if (exchange.visit.pop === setup.cutOff) ms += (others.length / 64) * wayMs(evidence, exchange);
   if (evidence.lacks(exchange, 'files', 'processor')) ms += SLACK_MS + others.length / FETCHES_PER_MS.short;
