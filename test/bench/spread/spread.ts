@@ -52,6 +52,9 @@ export async function run({ cases, flags, json }: BenchOptions): Promise<BenchRe
     const rounds = await play(task);
     const best = Math.min(medianOf(rounds.nginx, 'lastS'), medianOf(rounds['nginx-shield'], 'lastS'));
     races.push({ race, rounds, best });
+    say(
+      `  ${rounds.presage.map(({ lastS }) => lastS.toFixed(1)).join(', ')} s, against ${best.toFixed(1)} s`,
+    );
   }
   const rows = races.flatMap(({ race, rounds, best }) =>
     Object.entries(CONTENDERS).map(([name, title]) => {

@@ -94,8 +94,10 @@ export function startNginx(
     const client = new Client(`http://${listen}`);
     const tick = async () => (await client.request({ method: 'GET', path: '/tick' })).body.dump();
     await until(`nginx listens on ${listen}`, () => tick().then(() => true));
-    const ticking = setInterval(tick, TICK_MS);
+    let isKilled = false;
+    const ticking = setInterval(() => tick().catch((error) => isKilled || Promise.reject(error)), TICK_MS);
     const kill = () => {
+      isKilled = true;
       clearInterval(ticking);
       // The master ends its worker at once.
       process.kill(pid!, 'SIGTERM');
