@@ -72,10 +72,12 @@ describe.runIf(installed(...WORDPRESS_PROGRAMS, 'chromium'))('The preset wordpre
   });
 
   it('serves a new post at every PoP at once, with the example plugin', async () => {
-    const frontPages = () => Promise.all(POPS.map(async (pop) => (await (await guest(pop)).get('/')).text));
+    const responses = () => Promise.all(POPS.map(async (pop) => (await guest(pop)).get('/')));
+    const frontPages = async () => (await responses()).map(({ text }) => text);
     // The page reaches further addresses once the origin has confirmed it.
-    await frontPages();
-    await frontPages();
+    await expect
+      .poll(async () => (await responses()).map(({ headers }) => headers['cache-status']))
+      .toEqual(POPS.map(() => expect.stringContaining('; hit')));
     await wordpress.publish(['unannounced']);
     for (const text of await frontPages()) expect(text).not.toContain('Text of unannounced');
 
