@@ -126,7 +126,7 @@ describe('When memory runs short', () => {
     expect(memory.received(MIB, false)).toBeUndefined();
   });
 
-  /** A monitor for 512 MiB, which notes what it asks of its process. */
+  /** Returns a monitor with a limit of 512 MiB. `calls` lists its collections, and its holds of reads. */
   function monitored() {
     const [clock, calls, process] = [new StepClock(), [] as string[], { resident: 200 * MIB }];
     const note = (call: string) => () => void calls.push(call);

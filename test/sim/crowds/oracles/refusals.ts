@@ -163,8 +163,6 @@ export function isCutOff(evidence: Evidence, exchange: Exchange): boolean {
       evidence.fetchesOf(exchange).some((fetch) => fetch.status === 403 && overlap(fetch, exchange)) ||
       // A range or a condition is passed on unless the response to it can be stored.
       ((!evidence.isSliced(file) || isForbidden(exchange)) && (read.range ?? condition) !== undefined) ||
-      // A request for an unstorable file is passed on until two have failed, and a new origin has no failures yet.
-      (file.lifetime === 'no-store' && evidence.during(exchange, ['move'], AFTERMATH_MS).length > 0) ||
       evidence.during(exchange, ['crash', 'partition'], 60_000).length > 0 ||
       lacksParent(evidence, exchange) ||
       evidence.lacks(exchange, 'memory'))
