@@ -1,5 +1,4 @@
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
-import { START_BYTES } from '../../../protocol/core/slices.ts';
 import type { EventLoop, Timer } from '../../platform/io.ts';
 import { pooled, pooledCopy, recycle } from '../../platform/piece-pool.ts';
 
@@ -16,8 +15,8 @@ import { pooled, pooledCopy, recycle } from '../../platform/piece-pool.ts';
 // - The first bytes never wait, and no others wait longer than `GATHER_MS`.
 // - A buffer is at most `GROWTH` times as large as the last piece, so a slow source takes little memory.
 
-/** Time for which bytes wait for more, real ms. After the start of a body, a player has seconds of it in its buffer. */
-const GATHER_MS = { start: 20, later: 200 };
+/** Time for which bytes in the middle of a body wait for more, real ms. */
+const GATHER_MS = 20;
 const GROWTH = 8;
 const BUFFER_BYTES_MIN = 64 * 1024;
 
@@ -35,8 +34,6 @@ export class Gatherer {
   readonly #reader: PieceReader;
   /** Copies of the reads that came while the reader was busy. A paused download thus holds no large buffer. */
   readonly #held: Buffer[] = [];
-  /** The bytes of the response that have come before those of this gatherer. */
-  #before = 0;
   #position = 0;
   #buffer: Buffer<ArrayBuffer> | undefined;
   #filled = 0;
@@ -50,9 +47,8 @@ export class Gatherer {
   }
 
   /** Returns a gatherer for bytes that another PoP has already gathered. They are split only if they arrive slowly. */
-  static ofPiece(length: number, before: number, loop: EventLoop, reader: PieceReader): Gatherer {
+  static ofPiece(length: number, loop: EventLoop, reader: PieceReader): Gatherer {
     const gatherer = new Gatherer(length, loop, reader);
-    gatherer.#before = before;
     gatherer.#lastBytes = length;
     return gatherer;
   }
@@ -98,8 +94,7 @@ export class Gatherer {
       this.#position += length;
       if (this.#filled === this.#buffer.length) this.#flush();
     }
-    const waitMs = GATHER_MS[this.#before + this.#position < START_BYTES ? 'start' : 'later'];
-    if (this.#filled > 0) this.#timer ??= this.#loop.timer(waitMs, () => this.#flush());
+    if (this.#filled > 0) this.#timer ??= this.#loop.timer(GATHER_MS, () => this.#flush());
     return at;
   }
 

@@ -1,7 +1,5 @@
-import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { CHUNK_BYTES, PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
-import { RESPONSES_MAX } from '../../../protocol/replication/parent-messages.ts';
 import { decompress } from '../../platform/compression.ts';
 import { systemIo } from '../../platform/io.ts';
 import { pooledCopy } from '../../platform/piece-pool.ts';
@@ -39,8 +37,6 @@ export class FrameReader {
   #headerBytes = 0;
   /** Bytes of the current payload that have not arrived. */
   #left = 0;
-  /** The bytes so far of the latest responses. */
-  readonly #received = new BoundedMap<number, number>(RESPONSES_MAX);
   #payload: Pick<Gatherer, 'add'> | undefined;
 
   constructor(sink: FrameSink) {
@@ -99,9 +95,7 @@ export class FrameReader {
     if (length > CHUNK_BYTES) throw new PresageError('WIRE_TOO_LARGE', `a frame of ${length} bytes`);
     this.#left = length;
     if (kind === 'piece') {
-      const before = this.#received.get(response) ?? 0;
-      this.#received.set(response, before + length);
-      this.#payload = Gatherer.ofPiece(length, before, systemIo, {
+      this.#payload = Gatherer.ofPiece(length, systemIo, {
         take: (piece) => this.#sink.received(response, kind, piece),
       });
       return;
