@@ -20,13 +20,6 @@ export const RED_SEEDS: readonly RedSeed[] = [
     cause: 'A PoP that starts without its peers revalidates, and a write that has kept the ETag gives a 304.',
   },
   {
-    world: 'crowds',
-    seed: 4_100_977,
-    what: /^the ranges of a client join to two editions, after a personal range was passed on$/,
-    cause:
-      'A personal response retires no version, so an older one that is still arriving is stored afterwards.',
-  },
-  {
     world: 'logins',
     seed: 4,
     basic: true,

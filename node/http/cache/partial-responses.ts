@@ -40,6 +40,18 @@ export interface PartialResponse extends Aged {
   readonly address: string | undefined;
 }
 
+export type SeenRange = Pick<PartialResponse, 'ticket' | 'headers' | 'variant'>;
+
+/** Whether a range that was requested later has another version than a whole response, which must not follow it. */
+export const supersedes = (
+  range: SeenRange,
+  ticket: FetchTicket,
+  whole: Omit<SeenRange, 'ticket'>,
+): boolean =>
+  range.ticket.order >= ticket.order &&
+  range.variant === whole.variant &&
+  validatorOf(range.headers) !== validatorOf(whole.headers);
+
 /** Collects a body. `finish` keeps the response if the body has exactly the length of its range. */
 export interface RangeRecording {
   /** Returns false if the body is too long. */
@@ -59,7 +71,7 @@ export class PartialResponses {
   });
   /** Time of the last unsafe request for each resource, demand ms. */
   readonly #invalidatedAt = new BoundedMap<Key16, number>(INVALIDATED_MAX);
-  onKept: (key16: Key16) => void = () => undefined;
+  onKept: (range: SeenRange) => void = () => undefined;
 
   constructor(context: Context) {
     this.#context = context;
@@ -99,7 +111,7 @@ export class PartialResponses {
       finish: () => {
         if (length !== body.length || fetched.requestedAt <= (this.#invalidatedAt.get(key16) ?? 0)) return;
         this.#kept.set(key16, { ...metadata, range, body });
-        this.onKept(key16);
+        this.onKept(metadata);
       },
     };
   }
@@ -113,11 +125,10 @@ export class PartialResponses {
     recording.finish();
   }
 
-  /** Whether a range that was requested later has another version than this whole response, which must not follow it. */
-  supersedes(ticket: FetchTicket, whole: Pick<PartialResponse, 'headers' | 'variant'>): boolean {
+  /** Whether the range that is kept `supersedes` a whole response. */
+  supersedes(ticket: FetchTicket, whole: Omit<SeenRange, 'ticket'>): boolean {
     const kept = this.#kept.peek(ticket.key16);
-    if (!kept || kept.ticket.order < ticket.order || kept.variant !== whole.variant) return false;
-    return validatorOf(kept.headers) !== validatorOf(whole.headers);
+    return kept !== undefined && supersedes(kept, ticket, whole);
   }
 
   forget(site: SiteId): void {

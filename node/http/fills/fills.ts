@@ -11,6 +11,7 @@ import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { ABANDONED, type Requester } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { FetchedAhead } from '../cache/observation.ts';
+import { type SeenRange, supersedes } from '../cache/partial-responses.ts';
 import type { Fetched } from '../cache/stored-response.ts';
 import { unknownPartOf } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
@@ -104,11 +105,13 @@ export class Fills {
     this.pauses = new Pauses(context.deps.clock, this.records);
     this.#upstream = new Upstream(context, this, auditor);
     this.#evaluator = new Evaluator(context, this);
-    context.partials.onKept = (key16) => {
-      for (const fill of this.#of(key16))
-        if (fill.result?.kind === 'streaming' && context.partials.supersedes(fill.ticket, fill.result))
-          fill.outdate();
-    };
+    context.partials.onKept = (range) => this.outdateBy(range);
+  }
+
+  /** Keeps older versions that are still arriving out of the store, where the client of a range would find its next one. */
+  outdateBy(range: SeenRange): void {
+    for (const fill of this.#of(range.ticket.key16))
+      if (fill.result?.kind === 'streaming' && supersedes(range, fill.ticket, fill.result)) fill.outdate();
   }
 
   /** Records the names in Vary of a storable response, so that further requests wait only for their own variant. */

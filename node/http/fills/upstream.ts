@@ -12,7 +12,7 @@ import type { EdgeContext } from '../cache/context.ts';
 import { freshen, withStoredBody } from '../cache/freshen.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import { during } from '../messages/stopwatch.ts';
-import { wasUnsent } from '../origins/failures.ts';
+import { foundNoWay } from '../origins/failures.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { isRegistryManifest } from '../semantics/named-content.ts';
 import { parseRanges } from '../semantics/ranges.ts';
@@ -310,10 +310,9 @@ export class Upstream {
     return send([]);
   }
 
-  /** Asks a parent after this PoP has got no connection to the origin. Another PoP may have a way. */
+  /** Asks a parent after this PoP has got no connection to the origin. */
   async #sendAround(error: PresageError, request: FillRequest, fields: Fields, fill: Fill): Promise<Fetched> {
-    const isCutOff = error.code !== 'ORIGIN_BUSY' && wasUnsent(error) && request.purpose !== 'refresh';
-    const route = isCutOff && this.routeOf(request, true);
+    const route = foundNoWay(error) && request.purpose !== 'refresh' && this.routeOf(request, true);
     const fetched = route && (await this.#throughParent(route, request, fields, fill).catch(() => undefined));
     if (!fetched) throw error;
     return fetched;

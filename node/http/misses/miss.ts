@@ -1,3 +1,4 @@
+import type { PresageError } from '../../../protocol/core/errors.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import type { Discarded } from '../../../protocol/replication/parent-messages.ts';
 import type { Exchange } from '../admission/exchange.ts';
@@ -8,6 +9,7 @@ import type { Forwarded, Source } from '../cache/source.ts';
 import type { Fill } from '../fills/fill.ts';
 import type { Lock } from '../fills/lock.ts';
 import { during } from '../messages/stopwatch.ts';
+import { foundNoWay } from '../origins/failures.ts';
 
 /** Holds the requests that wait for the end of a body. The first fill that has a whole one releases it. */
 export type BodyLock = Lock<Fill | 'broken'>;
@@ -32,6 +34,8 @@ export interface Miss {
   readonly askPeers?: boolean;
   /** Whether the request needs its own fetch, because the one that it has waited for had no response for it. */
   readonly uncollapsed?: boolean;
+  /** Whether this PoP has found no way to pass it on. Only a fill can go through a parent. */
+  readonly isCutOff?: boolean;
   /** The name of the passes for which the request has already waited. */
   readonly waitedFor?: string;
   /** The lock of a slow body that has let this request go. Its own response may release the others. */
@@ -66,6 +70,8 @@ export type Retry =
   | { readonly reason: 'withdrawn' }
   /** The stored response cannot be revalidated. */
   | { readonly reason: 'outdated' }
+  /** The request could not be passed on; see `aroundAfter`. */
+  | { readonly reason: 'cut-off' }
   /** Another pass has left a marker, or renewed the response. */
   | { readonly reason: 'waited'; readonly name: string }
   /** The fill has ended with a replica that is stale for this request, or is another variant. */
@@ -78,6 +84,14 @@ export type Attempted = Reply | Retry;
 
 export const isRetry = (result: object): result is Retry => 'reason' in result;
 
+/** Returns a retry if a request that could not be passed on may reach the origin through a parent. */
+export function aroundAfter({ deps }: EdgeContext, miss: Miss, error: PresageError): Retry | undefined {
+  const { request, child } = miss.exchange;
+  const mayLeave = request.method === 'GET' && request.lane === 'anonymous' && !child && !miss.discarded;
+  const isWorthwhile = mayLeave && !miss.isCutOff && foundNoWay(error) && deps.cluster?.hasPeers();
+  return isWorthwhile ? { reason: 'cut-off' } : undefined;
+}
+
 /** Returns the state for the next attempt. */
 export function after(miss: Miss, retry: Retry): Miss {
   switch (retry.reason) {
@@ -89,6 +103,8 @@ export function after(miss: Miss, retry: Retry): Miss {
       return { ...miss, uncollapsed: true, stale: undefined };
     case 'outdated':
       return { ...miss, stale: undefined };
+    case 'cut-off':
+      return { ...miss, stale: undefined, isCutOff: true };
     case 'waited':
       return { ...miss, waitedFor: retry.name };
     case 'unusable-replica':

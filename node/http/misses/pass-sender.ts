@@ -33,7 +33,7 @@ import { confirms, revalidationFields } from '../semantics/validators.ts';
 import { variantFor } from '../semantics/variants.ts';
 import { isOwnResponse, whyNotCrossing, withdraws } from './crossings.ts';
 import type { MarkerKeeper } from './markers.ts';
-import type { Attempted, Miss } from './miss.ts';
+import { type Attempted, aroundAfter, type Miss } from './miss.ts';
 import { OBTAINED, type Outcomes } from './outcomes.ts';
 import { copyAfterMarker } from './peer-copies.ts';
 import { unattended } from './unattended.ts';
@@ -138,7 +138,8 @@ export class PassSender {
     } catch (thrown) {
       const error = coded(thrown);
       if (error.code === 'HTTP_OVERLOADED') throw error;
-      return outcomes.staleAfter(miss, error) ?? failureReply(error, pop, miss.why);
+      const other = outcomes.staleAfter(miss, error) ?? aroundAfter(this.#context, miss, error);
+      return other ?? failureReply(error, pop, miss.why);
     }
   }
 
@@ -243,7 +244,7 @@ export class PassSender {
     cancel: () => void,
   ): Reply | Promise<Attempted> {
     const { miss, sent } = pass;
-    const { markers } = this.#parts;
+    const { fills, markers } = this.#parts;
     const { exchange } = miss;
     const { request, resolved } = exchange;
     const { status, sentStatus: originStatus = status, length = 0 } = fetched.response;
@@ -259,6 +260,11 @@ export class PassSender {
     const detail = why ?? (isSliced && request.cookies.length > 0 ? whyNotStored(sent, policy) : undefined);
     if (!detail && status !== 206 && status !== 304 && !hasChanged)
       return this.#stored(pass, fetched, policy, cancel);
+    if (!detail && status === 206) {
+      const { headers } = fetched.response;
+      const variant = variantFor(sent.lines, { status: 200, headers });
+      fills.outdateBy({ ticket: fetched.ticket, headers, variant });
+    }
     const response = hasChanged ? fetched.response : this.#learn(pass, fetched, policy, detail);
     if (sent.isRestored && !miss.isBackground) request.restore();
     const source = { why: miss.why, originStatus, detail: detail ?? 'partial', marker: miss.marker };

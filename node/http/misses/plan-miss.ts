@@ -18,6 +18,8 @@ export interface MissedRequest {
   readonly stale: { readonly showsEachChange: boolean } | undefined;
   /** Whether a shared fill has had no response for it. */
   readonly needsOwn: boolean;
+  /** Whether it could not be passed on, because this PoP has no way to the origin. */
+  readonly isCutOff: boolean;
   /** Whether other PoPs have had their chance. */
   readonly hasAskedPeers: boolean;
 }
@@ -38,7 +40,8 @@ export interface MissPlan {
 /** Plans one attempt. `proxy` passes the request on as it came, without a fill. `now` is monotonic ms. */
 export function planMiss(request: MissedRequest, record: UrlRecord, now: number): MissPlan | 'proxy' {
   const { method, range, isConditional, unknownPart, isStripped, stale } = request;
-  if ((isConditional || range !== 'none') && !stale && isPassed(record, unknownPart, now)) return 'proxy';
+  const mayProxy = (isConditional || range !== 'none') && !stale && !request.isCutOff;
+  if (mayProxy && isPassed(record, unknownPart, now)) return 'proxy';
   const whole: MissPlan = {
     purpose: 'client',
     collapses: !request.needsOwn && !isUnlocked(record, unknownPart),

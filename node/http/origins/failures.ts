@@ -35,3 +35,6 @@ export function dialError(error: unknown): PresageError {
 
 /** Whether no byte of the failed request has left this PoP. */
 export const wasUnsent = (error: PresageError): boolean => error.code === 'ORIGIN_BUSY' || unsent.has(error);
+
+/** Whether this PoP has got no connection to the origin. Another PoP may have a way. */
+export const foundNoWay = (error: PresageError): boolean => error.code !== 'ORIGIN_BUSY' && unsent.has(error);

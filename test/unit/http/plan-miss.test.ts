@@ -13,6 +13,7 @@ const PLAIN: MissedRequest = {
   isStripped: false,
   stale: undefined,
   needsOwn: false,
+  isCutOff: false,
   hasAskedPeers: false,
 };
 const stale = { showsEachChange: true };

@@ -1,5 +1,5 @@
 import { type Edition, editionFor, isInOffice, PREVIEW_BYTES, type Revision } from '../editions.ts';
-import { cacheStatusOf, type Exchange, overlap, revisionsOf } from '../history.ts';
+import { type Exchange, overlap, revisionsOf } from '../history.ts';
 import { endOfTrust, hasSameValidator, ROUNDING_MS, whyOutdated } from './age.ts';
 import { about, type Evidence, type Finding } from './evidence.ts';
 
@@ -121,14 +121,9 @@ function* mixedRanges(evidence: Evidence): Generator<Finding> {
       if (!other) continue;
       const [older, newer] = [revisionOf(first!), revisionOf(other)].sort((a, b) => a.number - b.number);
       if (!mayJoin(evidence, first!, other, older!, newer!))
-        yield about(other, `the ranges of a client join to two editions${circumstanceOf(evidence, first!)}`);
+        yield about(other, 'the ranges of a client join to two editions');
     }
 }
-
-const circumstanceOf = (evidence: Evidence, first: Exchange): string =>
-  !evidence.isAnonymous(first) && cacheStatusOf(first).includes('detail=partial')
-    ? ', after a personal range was passed on'
-    : '';
 
 function mayJoin(
   evidence: Evidence,
