@@ -64,7 +64,8 @@ export function withinPresetLimits<Rule extends Overruling>(
   if (ruledMs === undefined || stated || !preset.lifetime(status)) return rule;
   if (mayBeLink(key, preset.name, now)) {
     const staleIfError = preset.staleIfError ? undefined : rule.staleIfError;
-    return { ...rule, isGuessed: true, lifetime: { 200: 0 }, staleIfError };
+    // The lifetime 0 would let a response be stored whose own headers keep it out.
+    return { ...rule, isGuessed: true, lifetime: stated === 0 ? rule.lifetime : { 200: 0 }, staleIfError };
   }
   const isProven = isNamed || firstOf(headers, PROVEN_FIELD) !== undefined;
   const settledMs = isProven ? ruledMs : Math.max(SETTLED_MIN_MS, knownMs, unchangedMs(response, now));

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { IS_LONG } from '../../../support/programs.ts';
 import { isListed } from '../../red-seeds.ts';
-import { drawBasicPlot } from './draw.ts';
+import { drawBasicPlot, drawPlot } from './draw.ts';
 import { judge } from './oracle/judge.ts';
 import { simulate } from './simulation.ts';
 
@@ -14,15 +14,19 @@ const SEEDS = [
   284_144, 284_341, 290_120, 290_050, 292_325, 292_427, 295_779, 295_840, 301_351, 301_416, 310_193, 310_317,
   323_116,
 ];
+/** These have twists, unlike the seeds above. */
+const TWISTED_SEEDS = [5_100_039];
 
 // Each takes a quarter of a minute, so CI plays every third.
-it.each(SEEDS.filter((_, at) => IS_LONG || at % 3 === 0))(
+it.each([...TWISTED_SEEDS, ...SEEDS].filter((_, at) => IS_LONG || at % 3 === 0))(
   'the site of seed %i neither leaks nor breaks',
   async (seed) => {
-    const violations = judge(await simulate(drawBasicPlot(seed))).map(({ what }) => what);
+    const isBasic = !TWISTED_SEEDS.includes(seed);
+    const plot = isBasic ? drawBasicPlot(seed) : drawPlot(seed);
+    const violations = judge(await simulate(plot)).map(({ what }) => what);
     expect(
       violations.filter((what) => !isListed('logins', what)),
-      `npm run sim -- --world logins --seeds 1 --from ${seed} --basic`,
+      `npm run sim -- --world logins --seeds 1 --from ${seed}${isBasic ? ' --basic' : ''}`,
     ).toEqual([]);
   },
 );

@@ -5,6 +5,7 @@ import { hasOnlyAnalytics, isSafe } from '../../oracle/http.ts';
 import { isResumable, isUnchanged, representationOf } from '../application.ts';
 import { NOBODY } from '../marks.ts';
 import type { Arrival, Exchange, Representation, Request } from '../record.ts';
+import { sessionNameOf } from '../state.ts';
 import { type Case, SLACK_MS, wouldFailDirectly } from './case.ts';
 import { isForEverybody, isSameByValidator } from './excuses.ts';
 import { isError } from './failures.ts';
@@ -106,8 +107,9 @@ function whyNotOwn(one: Case, sources: readonly Arrival[]): string | undefined {
 }
 
 /** Tells a member who gets too little from a leak. A session cookie is no such case, because a preset must respect it. */
-function asGuest({ page, direct, visit }: Case, sources: readonly Arrival[]): string | undefined {
-  const hasSession = page.logins.includes('cookie') && visit.person.has.includes('cookie');
+function asGuest({ page, direct, request }: Case, sources: readonly Arrival[]): string | undefined {
+  const hasSession =
+    page.logins.includes('cookie') && request.headers.cookie?.includes(`${sessionNameOf(page)}=`);
   const isPublic = sources.some(({ whole }) => !whole.member);
   return page.preset && !hasSession && isPublic && direct.some(({ member }) => member)
     ? 'difference: a preset gives a member without a session what guests get'

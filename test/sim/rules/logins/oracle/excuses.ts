@@ -1,16 +1,21 @@
 /** States the facts by which `test/sim/exceptions.ts` decides on a response that the origin would not have sent. */
+import { representationOf } from '../application.ts';
 import type { Arrival } from '../record.ts';
 import { writesOf } from '../state.ts';
 import { type Case, SLACK_MS } from './case.ts';
 import { says, staleMs, statedSeconds, varyOf } from './sharing.ts';
 
 /** Whether the response to another request may reach this client. */
-export function isForEverybody({ exceptions, page, request }: Case, source: Arrival): boolean {
+export function isForEverybody(
+  { exceptions, recording, page, request, endedAt }: Case,
+  source: Arrival,
+): boolean {
   const { headers } = source.whole;
   const { lifetime, authorize, key, stripCookies } = page.rule;
   const staleness = staleMs(source, 'while-revalidate') + staleMs(source, 'if-error');
-  const isFile =
-    page.path.endsWith('.zip') && page.logins.every((login) => login === 'cookie' || login === 'tracker');
+  const { cookie, ...others } = request.headers;
+  const withoutCookies = representationOf(recording, page, { ...request, headers: others }, endedAt);
+  const isFile = page.path.endsWith('.zip') && cookie !== undefined && !withoutCookies.member;
   return (
     exceptions.excuse(1, {
       hasStatedLifetime: !says(headers, 'no-cache') && (statedSeconds(headers) ?? 0) + staleness > 0,

@@ -44,7 +44,9 @@ function isProhibited(headers: Headers): boolean {
 export function lifetimeMs({ page, whole: { status, headers } }: Pick<Arrival, 'page' | 'whole'>): number {
   if (says(headers, 'no-cache')) return 0;
   const ofRule = status === 200 ? Number.parseInt(page.rule.lifetime ?? '0', 10) : 0;
-  const ofPreset = page.preset && (status === 200 || status === 404) ? PRESET_SECONDS : 0;
+  const isGuessable =
+    (status === 200 || status === 404) && !(page.preset === 'static' && page.path.endsWith('.php'));
+  const ofPreset = page.preset && isGuessable ? PRESET_SECONDS : 0;
   return 1000 * (statedSeconds(headers) ?? (ofRule || ofPreset));
 }
 
@@ -128,7 +130,8 @@ export function mayServe(arrival: Arrival, reader: Request): boolean {
 /** Returns the headers of a request as it came, and without the cookies that the operator has declared meaningless. */
 export function formsOf({ rule, preset }: Page, { headers }: Request): Headers[] {
   const { cookie = '', ...others } = headers;
-  if (preset && hasOnlyAnalytics({ headers })) return [headers, others];
+  if (preset && cookie.split('; ').every((pair) => /^(?:_ga|ajs_user_id)=/.test(pair)))
+    return [headers, others];
   if (!rule.key) return [headers];
   const kept = cookie.split('; ').filter((pair) => rule.key?.cookies.includes(pair.replace(/=.*/, '')));
   return [headers, kept.length > 0 ? { ...others, cookie: kept.join('; ') } : others];
