@@ -14,7 +14,12 @@ const INTRO = `# Commands
   \`--data-dir DIR\` or \`--config FILE\`. \`--json\` prints the [result](rpc.md) as JSON. \`--dir\`, \`--on\` and \`--via\`
   call a PoP [from the operator's computer](../guides/cluster.md#work-from-your-computer).
 - \`SETTINGS\`: \`--config FILE\`, and the flag of each [configuration key](configuration.md).
+
+Other options in the brackets of a usage line are [common ones](#common-options).
 `;
+
+/** An option that this many commands have is explained once. */
+const COMMON_MIN = 5;
 
 /** Flags that the introduction explains once. */
 const GROUPS = {
@@ -33,23 +38,36 @@ const help = new Help();
 const nameOf = (command: Command): string =>
   command.parent?.parent ? `${nameOf(command.parent)} ${command.name()}` : command.name();
 
-function sectionsOf(command: Command): string[] {
+function optionsOf(command: Command): Option[] {
+  const group = groupOf(command);
+  const shared = group ? GROUPS[group] : [];
+  return command.options.filter(({ hidden, long = '' }) => !hidden && !shared.includes(long));
+}
+
+const rowOf = (option: Option): string[] => [code(option.flags), help.optionDescription(option)];
+const leavesOf = (command: Command): Command[] =>
+  command.commands.length > 0 ? command.commands.flatMap(leavesOf) : [command];
+
+/** `common` has the joined rows of the options that are explained once. */
+function sectionsOf(command: Command, common: ReadonlySet<string>): string[] {
   const heading = `${command.parent?.parent ? '###' : '##'} ${nameOf(command)}`;
   const description = (command.description() || command.summary()).replace(/\.?$/, '.');
   if (description.startsWith('Alias of ')) return [heading, description];
-  if (command.commands.length > 0) return [heading, description, ...command.commands.flatMap(sectionsOf)];
+  if (command.commands.length > 0)
+    return [heading, description, ...command.commands.flatMap((one) => sectionsOf(one, common))];
   const group = groupOf(command);
-  const shared = group ? GROUPS[group] : [];
-  const options = command.options.filter(({ hidden, long = '' }) => !hidden && !shared.includes(long));
+  const options = optionsOf(command);
+  const isCommon = (option: Option) => !option.mandatory && common.has(rowOf(option).join());
   const usage = [
     `presage ${nameOf(command)}`,
     command.usage().replace('[options]', '').trim(),
     ...options.filter(({ mandatory }) => mandatory).map(({ flags }) => flags),
+    ...options.filter(isCommon).map(({ long }) => `[${long}]`),
     group && `[${group}]`,
   ];
   const rows = [
     ...help.visibleArguments(command).map((value) => [code(value.name()), help.argumentDescription(value)]),
-    ...options.map((option) => [code(option.flags), help.optionDescription(option)]),
+    ...options.filter((option) => !isCommon(option)).map(rowOf),
   ];
   return [
     heading,
@@ -65,6 +83,18 @@ export async function commandsPage(): Promise<string> {
   const io = { ...processIo(), env: {}, cwd: import.meta.dirname };
   const commands = (await allCommands(io)).sort((a, b) => (a.name() < b.name() ? -1 : 1));
   const names = commands.map(nameOf);
-  const sections = commands.flatMap(sectionsOf);
-  return page(INTRO, names.map((name) => `[${name}](#${anchorOf(name)})`).join(', '), ...sections);
+  const common = [...Map.groupBy(commands.flatMap(leavesOf).flatMap(optionsOf).map(rowOf), String)].filter(
+    ([, rows]) => rows.length >= COMMON_MIN,
+  );
+  const joined = new Set(common.map(([row]) => row));
+  return page(
+    INTRO,
+    names.map((name) => `[${name}](#${anchorOf(name)})`).join(', '),
+    '## Common options',
+    table(
+      ['option', 'meaning'],
+      common.map(([, [row]]) => row!),
+    ),
+    ...commands.flatMap((command) => sectionsOf(command, joined)),
+  );
 }
