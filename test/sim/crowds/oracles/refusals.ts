@@ -33,19 +33,26 @@ function mayRefuse(evidence: Evidence, exchange: Exchange, status: number): bool
   const { setup, history } = evidence;
   const { visit, path, start } = exchange;
   if (status === 403) return isForbidden(exchange);
-  // A stored 404 is current within its lifetime.
-  const absentMs = AFTERMATH_MS + (setup.site.preset === 'static' ? STATIC_404_MS : 0);
   if (status === 404)
     return revisionsOf(history, path).some(
       (revision, at, all) =>
-        (all[at + 1]?.at ?? start) + absentMs >= start &&
-        !editionFor(setup, exchange, revision, visit.person),
+        !editionFor(setup, exchange, revision, visit.person) &&
+        mayStillBeAbsent(evidence, exchange, all[at + 1]?.at ?? start),
     );
   if (status === 429 && isAboveLimit(evidence, exchange)) return true;
   // A PoP that has waited in vain for its parent tries the origin, and reports that failure.
   const least = visit.pop === setup.cutOff ? 502 : 503;
   if ((status === 429 || status >= least) && hasWaitedTooLong(evidence, exchange)) return true;
   return status >= 500 && (hasOriginFailed(evidence, exchange) || isCutOff(evidence, exchange));
+}
+
+/** Whether a 404 is current although its file has appeared at `since`. A stored one ends with its lifetime, or a purge. */
+function mayStillBeAbsent(evidence: Evidence, { path, start }: Exchange, since: number): boolean {
+  const isPurged = evidence
+    .during({ start: since, end: start }, ['purge', 'write'])
+    .some((event) => event.path === path && event.start >= since && event.end + AFTERMATH_MS < start);
+  const storedMs = evidence.setup.site.preset === 'static' && !isPurged ? STATIC_404_MS : 0;
+  return since + AFTERMATH_MS + storedMs >= start;
 }
 
 function mayBeCut(evidence: Evidence, exchange: Exchange): boolean {
