@@ -16,6 +16,11 @@ import { SLICE_BYTES } from '../core/slices.ts';
 
 /** What one more link of a chain costs: a slice that is checked, and those of a round trip, bytes. */
 const HOP_BYTES = 3 * SLICE_BYTES;
+/**
+ * Clients would wait longer for the links of a chain than for a response of this length, unless the parent's uplink is thin.
+ * So it sends this many itself.
+ */
+const SHORT = { bytes: 16 * SLICE_BYTES, readers: 4 };
 /** How far a relay may be behind its reader, bytes. */
 const BEHIND_BYTES = 8 * SLICE_BYTES;
 /** Time for which a PoP that has all its slices remains a relay, real ms. By then, the catalogue lists them. */
@@ -89,12 +94,14 @@ export class RelayList {
   readonly #order = new Map<PopId, number>();
   #trial: { readonly member: Member; readonly relay: Member; readonly rate: number } | undefined;
 
-  /** Adds a response. Its first `source` is not reported through `assign`. */
-  join(member: Member, now: number): void {
+  /** Adds a response. Its first `source` is not reported through `assign`. `isUrgent` if a client waits for its first bytes. */
+  join(member: Member, now: number, isUrgent = false): void {
     for (const old of this.#members)
       if (now - (old.finishedAt ?? now) > FINISHED_MS) this.#members.delete(old);
     getOrCreate(this.#order, member.pop, () => this.#order.size);
-    member.source = this.#cheapestFor(member);
+    const isShort = isUrgent && member.end - member.position <= SHORT.bytes;
+    member.source =
+      isShort && this.#readersOf(undefined) < SHORT.readers ? undefined : this.#cheapestFor(member);
     this.#members.add(member);
   }
 

@@ -4,13 +4,13 @@ import type { PopId } from '../../../protocol/core/ids.ts';
 import { SLICE_BYTES as MIB } from '../../../protocol/core/slices.ts';
 import { Member, RelayList } from '../../../protocol/replication/relay-list.ts';
 
-function listOf(count: number, size: number) {
+function listOf(count: number, size: number, isUrgent = false) {
   const list = new RelayList();
   const members = Array.from(
     { length: count },
     (_, pop) => new Member(`${pop}` as PopId, { start: 0, end: size }, () => undefined),
   );
-  for (const member of members) list.join(member, 0);
+  for (const member of members) list.join(member, 0, isUrgent);
   return { list, members };
 }
 const depthOf = ({ source }: Member): number => (source ? 1 + depthOf(source) : 1);
@@ -49,6 +49,11 @@ describe('A list of relays', () => {
     const { members } = listOf(30, 16 * MIB);
     expect(Math.max(...members.map(depthOf))).toBeLessThan(8);
     expect(members.filter(({ source }) => !source).length).toBeLessThan(4);
+  });
+
+  it('lets the parent send a short file to the first clients that wait', () => {
+    expect(listOf(6, 16 * MIB, true).members.map(depthOf)).toEqual([1, 1, 1, 1, 2, 2]);
+    expect(listOf(4, 64 * MIB, true).members.map(depthOf)).toEqual([1, 2, 3, 4]);
   });
 
   it('makes no trial in a short transfer between equal PoPs', () => {

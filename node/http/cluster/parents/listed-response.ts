@@ -77,7 +77,7 @@ export class ListedResponse {
     this.#clock = clock;
     this.#member = new Member(listing.child, { start: sliceFrom(range.start), end }, () => this.announce());
     this.#member.position = this.#relayed.start;
-    listing.list.join(this.#member, clock.monotonic());
+    listing.list.join(this.#member, clock.monotonic(), listing.isUrgent);
     this.hasRelay = this.#member.source !== undefined;
   }
 

@@ -12,7 +12,8 @@ const SIZES = [3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4, 4, 4, 4, 4, 5, 5, 5, 5, 5, 5, 6,
 export function releaseOf({ seed, setup, files }: Plot, draws: SeededDraws): Plot {
   const pops = draws.pick(SIZES);
   const anyPop = () => draws.between(0, pops);
-  const size = draws.between(8 * MIB + KIB, (pops > 5 ? 10 : 20) * MIB);
+  // In a small cluster, the parent itself sends a file of up to 18 MiB.
+  const size = pops > 5 ? draws.between(8 * MIB + KIB, 10 * MIB) : draws.between(15 * MIB, 27 * MIB);
   const isLayer = draws.chance(0.3);
   const file: File = {
     ...files[PAGES]!,
