@@ -1,3 +1,4 @@
+import { dirname } from 'node:path/posix';
 import type { Target } from '../editions.ts';
 import { type Exchange, type Fetch, overlap, revisionsOf } from '../history.ts';
 import { ALWAYS, type Evidence, type Finding, inMib, sum } from '../oracles/evidence.ts';
@@ -64,7 +65,13 @@ const largestSizeOf = (evidence: Evidence, target: Target): number =>
 /** Returns how often a URL has become another for the PoPs, or they may have lost it. */
 function changesOf(evidence: Evidence, { path }: Target): number {
   const events = evidence.during(ALWAYS, ['purge', 'crash', 'partition', 'move']);
+  // A write to a directory also purges the other copies in it.
+  const ofNeighbors = evidence
+    .during(ALWAYS, ['write'])
+    .filter(({ action }) => action.type === 'write' && action.isOfDirectory)
+    .filter((one) => one.path !== path && dirname(one.path ?? '') === dirname(path));
   return (
+    ofNeighbors.length +
     revisionsOf(evidence.history, path).length -
     1 +
     events.filter((one) => (one.path ?? path) === path).length

@@ -63,9 +63,8 @@ export function difference(one: Case): string | undefined {
   const renewals = sources.flatMap((source) =>
     arrivals
       .filter((later) => later.at > source.at && validatorOf(later) === validatorOf(source))
-      .filter(
-        (later) => (later.status !== 200 || later.request.method === 'HEAD') && mayServe(later, request),
-      )
+      .filter((later) => later.status !== 200 || later.request.method === 'HEAD')
+      .filter((later) => later === confirmation || mayServe(later, request))
       .flatMap((later) => [later, { ...later, whole: source.whole }]),
   );
   const purges = recording.purges.filter(

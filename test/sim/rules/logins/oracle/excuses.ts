@@ -13,16 +13,21 @@ export function isForEverybody(
   const { headers } = source.whole;
   const { lifetime, authorize, key, stripCookies } = page.rule;
   const staleness = staleMs(source, 'while-revalidate') + staleMs(source, 'if-error');
-  const { cookie, ...others } = request.headers;
-  const withoutCookies = representationOf(recording, page, { ...request, headers: others }, endedAt);
-  const isFile = page.path.endsWith('.zip') && cookie !== undefined && !withoutCookies.member;
+  const responseWith = (name: string, value: string | undefined) => {
+    const { [name]: _, ...others } = request.headers;
+    const headers = value === undefined ? others : { ...others, [name]: value };
+    return representationOf(recording, page, { ...request, headers }, endedAt);
+  };
+  const isChangedBy = (name: string) =>
+    responseWith(name, source.request.headers[name]).stamp !==
+    responseWith(name, request.headers[name]).stamp;
+  const isFile =
+    page.path.endsWith('.zip') && 'cookie' in request.headers && !responseWith('cookie', undefined).member;
   return (
     exceptions.excuse(1, {
       hasStatedLifetime: !says(headers, 'no-cache') && (statedSeconds(headers) ?? 0) + staleness > 0,
       isPrivate: says(headers, 'private', 'no-store'),
-      hasFittingVary: varyOf(source).some(
-        (name) => name !== 'accept-encoding' && source.request.headers[name] !== request.headers[name],
-      ),
+      hasFittingVary: varyOf(source).some((name) => name !== 'accept-encoding' && isChangedBy(name)),
     }) ||
     exceptions.excuse(4, { isWritten: (lifetime ?? authorize ?? key ?? stripCookies) !== undefined }) ||
     exceptions.excuse(5, { preset: page.preset, cause: isFile ? 'cookie for a file' : undefined })
