@@ -193,6 +193,8 @@ export interface ReplicaIndex {
   hasUnsureBytes(replica: Replica): boolean;
   /** Whether a client with a session has recently written a URL, through any PoP. */
   isWrittenBySession(key16: Key16): boolean;
+  /** Whether a peer has reported a write since a request. It does that in place of a purge if nothing seems to be stored. */
+  isWrittenSince(ticket: FetchTicket): boolean;
   /**
    * Returns the ticket for an origin request. Call this before sending the request, with the config hash that shapes
    * it.

@@ -89,6 +89,10 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
     return false;
   }
 
+  isWrittenSince(): boolean {
+    return false;
+  }
+
   isWrittenBySession(): boolean {
     return false;
   }

@@ -350,6 +350,10 @@ export class ReplicaStore implements ReplicaIndex {
     return this.catalogue.validity.hasUnsureBytes(replica);
   }
 
+  isWrittenSince(ticket: FetchTicket): boolean {
+    return this.catalogue.validity.isWrittenSince(ticket);
+  }
+
   isWrittenBySession(key16: Key16): boolean {
     return this.catalogue.validity.isWrittenBySession(key16, this.#world.demand.now());
   }

@@ -128,6 +128,11 @@ export class Fills {
     return this.#of(key16).length > 0;
   }
 
+  /** Whether a fill could go through a parent if this PoP had no way to the origin. */
+  hasParent(request: FillRequest): boolean {
+    return this.#upstream.routeOf(request, true)?.fetch !== undefined;
+  }
+
   /** Waits for the responses of the fills in progress, but not for their bodies. */
   async responded(key16: Key16): Promise<void> {
     await Promise.all(this.#of(key16).map(({ outcome }) => outcome));

@@ -61,6 +61,8 @@ export const PURPOSES = {
   refresh: row('younger', 'same', 'by-size', 'join'),
   /** The present response is needed: by the parent of a refresh, for a live playlist, or for the metadata of a package. */
   renewal: row('never', 'same', 'by-size', 'join'),
+  /** A client may join ranges of a partly stored file. The parent is asked if this PoP has no way to the origin. */
+  joining: row('if-faster', 'same', 'by-size', 'join'),
   /** Another address wants a response that only a preset lets Presage share. */
   outsider: row('younger', 'same', 'by-size', 'join'),
   /** A peer has found a file missing at the origin. A fill in progress may be waiting for that peer. */

@@ -104,7 +104,7 @@ export function after(miss: Miss, retry: Retry): Miss {
     case 'outdated':
       return { ...miss, stale: undefined };
     case 'cut-off':
-      return { ...miss, stale: undefined, isCutOff: true };
+      return { ...miss, stale: undefined, uncollapsed: true, isCutOff: true };
     case 'waited':
       return { ...miss, waitedFor: retry.name };
     case 'unusable-replica':

@@ -267,6 +267,7 @@ export class Outcomes {
       receivedAt,
       file,
       ticket: fill.ticket,
+      isWritten: () => fill.isOutdated || deps.index.isWrittenSince(fill.ticket),
       fallback: async (error) => {
         const failure = error === undefined ? undefined : coded(error);
         if (failure && leader && !isRecoverable(failure)) return failureReply(failure, pop, why);

@@ -68,6 +68,11 @@ export class ReplicaValidity {
     return this.#options.trust.periods.isSetAside(response);
   }
 
+  /** See `ReplicaIndex.isWrittenSince`. */
+  isWrittenSince({ key16, requestedAt }: FetchTicket): boolean {
+    return this.#purges.writes.isReportedAfter(key16, requestedAt);
+  }
+
   /** See `ReplicaIndex.isWrittenBySession`. `now` is demand ms. */
   isWrittenBySession(key16: Key16, now: number): boolean {
     return this.#purges.writes.isReportedAfter(key16OfSession(key16), now - SESSION_WRITE_MS);
@@ -80,8 +85,8 @@ export class ReplicaValidity {
 
   /** See `ReplicaIndex.purgedSince`. */
   purgedSince(ticket: FetchTicket, tags: readonly string[] | undefined): boolean {
-    const { key, key16, site, ordinal, requestedAt } = ticket;
-    if (this.#purges.writes.isReportedAfter(key16, requestedAt) || this.isSetAside(ticket)) return true;
+    const { key, key16, site, ordinal } = ticket;
+    if (this.isWrittenSince(ticket) || this.isSetAside(ticket)) return true;
     if (ordinal >= this.#purges.ordinal) return false;
     const handle = this.#purges.handle({ key, key16, site, tags: tags ?? [] });
     return this.#purges.purgedSince(ordinal, handle, tags !== undefined);

@@ -30,6 +30,8 @@ export interface HeadOfReader {
     readonly fields: Fields;
     readonly replica: Replica | undefined;
     readonly ticket?: FetchTicket | undefined;
+    /** See `Reply.isWritten`. */
+    readonly isWritten?: (() => boolean) | undefined;
   };
   /** The purge fence of the head, if that is stored. */
   readonly fence: PurgeFence | undefined;
@@ -100,6 +102,7 @@ export class HeldVersion {
   get isPurged(): boolean {
     return (
       this.#hasLostHead ||
+      this.#reader?.head.isWritten?.() === true ||
       (!this.#isSetAside && this.#context.deps.index.purgedSince(this.#start, this.#tags))
     );
   }

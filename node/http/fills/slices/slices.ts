@@ -272,10 +272,14 @@ export class Slices {
     const { demand, fetchTimes } = this.#context.deps;
     const { resolved, permit } = exchange;
     if (!this.#joinedRanges.needsConfirmation(exchange, head, demand.now())) return false;
-    if (fetchTimes.isFailing(routeOf(resolved))) return false;
-    const request = fillFor('renewal', this.#requestFor(exchange, head.fields, file), { stored: head });
+    const details = { stored: head, skipsPeers: true, isDirect: true };
+    const request = fillFor('joining', this.#requestFor(exchange, head.fields, file), details);
+    if (fetchTimes.isFailing(routeOf(resolved)) && !this.#fills.hasParent(request)) return false;
     const { fill, leader } = this.#fills.join(request);
     const outcome = await during(permit.stopwatch, 'origin', fill.outcome);
+    // The fill that has just brought the head from a peer confirms nothing.
+    if (!leader && outcome.kind === 'stored' && outcome.how === 'peer')
+      return fill.done.then(() => this.#hasChanged(exchange, head, file));
     if (outcome.kind === 'streaming') return !outcome.file || !isSameVersion(outcome.file, file);
     if (outcome.kind !== 'uncacheable') return false;
     const { response } = outcome;
@@ -327,7 +331,7 @@ export class Slices {
 
   #readerFor(
     exchange: Exchange,
-    head: Pick<Reply, 'fields' | 'source' | 'ticket'>,
+    head: Pick<Reply, 'fields' | 'source' | 'ticket' | 'isWritten'>,
     file: SlicedFile,
     fence: PurgeFence | undefined,
     begunAt?: number,
@@ -358,7 +362,12 @@ export class Slices {
     );
     return new SliceReader(this.#context, this.#fills, file, reading, {
       begunAt,
-      head: { fields: head.fields, replica: head.source.stored?.replica, ticket: head.ticket },
+      head: {
+        fields: head.fields,
+        replica: head.source.stored?.replica,
+        ticket: head.ticket,
+        isWritten: head.isWritten,
+      },
       fence,
       beforeFetch: permit.beforeFetch,
       // Fetch the rest of the slice if it will be read: the reader of a segment goes on, but one that seeks does not.

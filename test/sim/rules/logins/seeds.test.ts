@@ -15,7 +15,7 @@ const SEEDS = [
   323_116,
 ];
 /** These have twists, unlike the seeds above. */
-const TWISTED_SEEDS = [5_100_039];
+const TWISTED_SEEDS = [5_100_039, 5_200_189];
 
 // Each takes a quarter of a minute, so CI plays every third.
 it.each([...TWISTED_SEEDS, ...SEEDS].filter((_, at) => IS_LONG || at % 3 === 0))(
