@@ -138,7 +138,7 @@ export class FillWriter {
         // Pause only after the write. Downloads that wait for memory would otherwise keep it short with their pieces.
         if (pause) await pause;
         if (!writer && !(await body.room()))
-          throw new PresageError('CANCELLED', 'no client is reading the body');
+          throw new PresageError('CONTENT_MISSING', 'no client is reading the body');
         silence?.begin();
       }
       const hasHash = !check || check.end();

@@ -14,7 +14,7 @@ const FAULT_SEEDS = [
   199_522, 203_312, 205_898, 213_590, 215_543, 216_536,
 ];
 /** An oracle has objected to each, although what happened is right. */
-const ALLOWED_SEEDS = [220_460, 221_142, 222_162, 222_929];
+const ALLOWED_SEEDS = [220_460, 222_162];
 /** They reach the other marks. After a change of `draw/`, choose them again by what `npm run sim` reports. */
 const MARK_SEEDS = [342, 371, 372, 379, 385, 388, 390, 398, 408, 962, 1_172];
 /** These have twists, unlike the seeds above. */
@@ -22,7 +22,7 @@ const TWISTED_SEEDS = [
   1_000_096, 1_000_243, 1_000_244, 1_000_250, 2_000_039, 2_000_137, 2_000_173, 2_000_332, 2_000_398,
   2_000_503, 2_000_506, 2_000_507, 2_000_530, 2_000_576, 2_000_741, 4_100_004, 4_100_062, 4_100_253,
   4_100_401, 4_100_405, 4_100_977, 4_100_983, 4_101_145, 4_101_245, 4_101_273, 4_101_613, 4_101_922,
-  4_200_120, 4_200_513, 4_200_768,
+  4_200_120, 4_200_513, 4_200_768, 4_201_387, 4_201_994,
 ];
 
 it('no oracle objects to the pinned seeds, which reach every way of a body and every wait', async () => {

@@ -227,11 +227,8 @@ export class Slices {
           return { ...first, read: (from, to) => download.rest({ start: from, end: to }, permit) };
         },
       };
-      // The origin may refuse a slice to guests, or add a member's cookie. Only a comparison can then continue the range.
-      const mayLackSlices = isPartial || !isFromStore;
-      const isMember = request.lane === 'personal' || request.lane === 'authorized';
-      // The same holds for any long range that a hard purge overtakes.
-      const isCompared = end - start > 2 * SLICE_BYTES || (mayLackSlices && isMember);
+      // Only a comparison can continue after a hard purge, or if the origin refuses a slice to guests. A short hit needs none.
+      const isCompared = end - start > 2 * SLICE_BYTES || isPartial || !isFromStore;
       const pieces = new BodyReader(
         first,
         { start, end },
