@@ -1,4 +1,3 @@
-import { dirname } from 'node:path/posix';
 import type { Target } from '../editions.ts';
 import { type Exchange, type Fetch, overlap, revisionsOf } from '../history.ts';
 import { ALWAYS, type Evidence, type Finding, inMib, sum } from '../oracles/evidence.ts';
@@ -68,8 +67,7 @@ function changesOf(evidence: Evidence, { path }: Target): number {
   // A write to a directory also purges the other copies in it.
   const ofNeighbors = evidence
     .during(ALWAYS, ['write'])
-    .filter(({ action }) => action.type === 'write' && action.isOfDirectory)
-    .filter((one) => one.path !== path && dirname(one.path ?? '') === dirname(path));
+    .filter((one) => one.path !== path && evidence.concerns(one, path));
   return (
     ofNeighbors.length +
     revisionsOf(evidence.history, path).length -
@@ -102,7 +100,9 @@ function ofReadingAhead(evidence: Evidence, target: Target): Finding | undefined
       const first = head?.status === 200 ? 0 : (read.range?.start ?? 0);
       const taken = progress.findLast(([time]) => time <= end)?.[1] ?? 0;
       const throughParent = visit.pop === pop ? 0 : PARENT_WINDOW_BYTES + AHEAD_BYTES;
-      const reach = first + taken + AHEAD_BYTES + taken / 8 + IN_FLIGHT_BYTES + throughParent;
+      // The proof of a hash holds back one slice.
+      const ahead = AHEAD_BYTES + taken / 8 + (target.file.digest ? MIB : 0);
+      const reach = first + taken + ahead + IN_FLIGHT_BYTES + throughParent;
       return start <= end && first - MIB <= at && at <= reach;
     };
     for (let at = offset + MIB; at < offset + bytes; at += MIB)
@@ -128,9 +128,11 @@ function ofTotal(evidence: Evidence, target: Target): Finding | undefined {
   );
   // A parent whose request for the head has waited too long for a connection passes the range on. Its child asks again.
   const secondHead = throughParent > 0 && evidence.setup.originConnections !== undefined ? 32 * KIB : 0;
+  // A paused download that gives up its connection loses what is on the way.
+  const givenWay = evidence.setup.originConnections === undefined ? 0 : 2 * IN_FLIGHT_BYTES;
   const [sent, most] = [
     sum(fetches, ({ bytes }) => bytes),
-    attempts * needed + secondHead + auditedBytes(evidence, target),
+    attempts * needed + secondHead + givenWay + auditedBytes(evidence, target),
   ];
   if (sent <= most) return undefined;
   const detail = `${inMib(sent)}, above ${inMib(most)}`;

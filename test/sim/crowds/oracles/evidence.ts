@@ -1,3 +1,4 @@
+import { dirname } from 'node:path/posix';
 import type { Exceptions } from '../../exceptions.ts';
 import type { Target } from '../editions.ts';
 import { type Event, type Exchange, type Fetch, type History, overlap, type Period } from '../history.ts';
@@ -62,6 +63,12 @@ export class Evidence {
     return this.history.events.filter(
       (event) => types.includes(event.action.type) && overlap(event, period, lingerMs),
     );
+  }
+
+  /** Whether an event changes a URL. A write to a directory changes all that are in it, and a move all of the site. */
+  concerns({ action, path: own }: Event, path: string): boolean {
+    if (own === undefined) return true;
+    return action.type === 'write' && action.isOfDirectory ? dirname(own) === dirname(path) : own === path;
   }
 
   /** Whether a request is for the origin beside a folder, which the troubles of the folder's origin must not affect. */

@@ -20,13 +20,30 @@ export function* judgeRefusals(evidence: Evidence): Generator<Finding> {
     const { ending, head, start } = exchange;
     const status = head?.status ?? 200;
     if (ending === undefined) yield about(exchange, 'a request never ends');
-    else if (ending === 'cut' && !mayBeCut(evidence, exchange)) yield about(exchange, 'a response is cut');
+    else if (ending === 'cut' && !mayBeCut(evidence, exchange))
+      yield about(exchange, `a response is cut${circumstanceOf(evidence, exchange)}`);
     else if (head && ![200, 206, 304].includes(status) && !mayRefuse(evidence, exchange, status)) {
       const error = /error=(\w+)/.exec(head.headers.get('proxy-status') ?? '')?.[1];
-      const what = `a request gets ${status}${error ? ` (${error})` : ''}`;
+      const what = `a request gets ${status}${error ? ` (${error})` : ''}${circumstanceOf(evidence, exchange)}`;
       yield about(exchange, what, `after ${inSeconds(head.at - start)}`);
     }
   }
+}
+
+/** Tells the failures of `red-seeds.ts` from others. */
+function circumstanceOf(evidence: Evidence, exchange: Exchange): string {
+  const { visit, address, path, end } = exchange;
+  if (visit.pop === evidence.setup.cutOff && evidence.during(exchange, ['move'], AFTERMATH_MS).length > 0)
+    return ', at a PoP without a way to the origin, during a move';
+  const fetches = evidence.fetchesOf(exchange).filter((fetch) => overlap(fetch, exchange));
+  const isAtParent = (fetch: Fetch) =>
+    fetch.pop !== visit.pop && fetch.headers['x-forwarded-for'] === address && fetch.status < 300;
+  const hasChanged = evidence
+    .during({ start: 0, end }, ['purge', 'write', 'change', 'move'])
+    .some((event) => evidence.concerns(event, path));
+  return hasChanged && fetches.some(isAtParent) && fetches.some(({ fault }) => fault === 'crowded')
+    ? ", beside its parent's response from before a change"
+    : '';
 }
 
 function mayRefuse(evidence: Evidence, exchange: Exchange, status: number): boolean {
@@ -75,11 +92,12 @@ function mayBeCut(evidence: Evidence, exchange: Exchange): boolean {
   );
 }
 
-/** Whether the origin no longer has the edition with which a response has begun. */
+/** Whether the origin no longer has an edition of which a response has bytes. */
 function wouldMix({ history }: Evidence, { path, runs, end }: Exchange): boolean {
   const current = revisionsOf(history, path).findLast(({ at }) => at <= end)!;
   // Without a byte, a response may be of any earlier edition.
-  return runs[0]?.editions.some(({ revision }) => revision !== current) ?? current.number > 1;
+  if (runs.length === 0) return current.number > 1;
+  return runs.some(({ editions }) => editions.some(({ revision }) => revision !== current));
 }
 
 const isForbidden = ({ file: { audience }, visit, address }: Exchange): boolean =>
@@ -137,18 +155,8 @@ function competes(evidence: Evidence, exchange: Exchange): boolean {
     evidence.isSliced(file) && evidence.exchangesOf(exchange).every((one) => evidence.isAnonymous(one));
   const lingerMsOf = ({ ending }: Exchange) =>
     ending === 'left' && evidence.setup.pops > 1 ? ABANDONED_MS : 0;
-  const isAtParent = (fetch: Fetch) =>
-    fetch.pop !== exchange.visit.pop &&
-    fetch.headers['x-forwarded-for'] === address &&
-    fetch.status < 300 &&
-    overlap(fetch, exchange);
-  const hasChanged = evidence
-    .during({ start: 0, end: exchange.end }, ['purge', 'write', 'change', 'move'])
-    .some((event) => (event.path ?? path) === path);
   return (
     !isPlain ||
-    // After a purge or a change, a PoP may go directly, and does not wait for the end of its parent's response.
-    (hasChanged && evidence.fetchesOf(exchange).some(isAtParent)) ||
     evidence.history.exchanges.some(
       (other) =>
         other !== exchange &&
