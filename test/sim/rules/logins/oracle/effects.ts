@@ -68,9 +68,11 @@ function refusedWrite({ received, copy, recording, page, request, endedAt }: Cas
     : undefined;
 }
 
-function spentPicture({ pictureStatus, page, request, received }: Case): string | undefined {
+function spentPicture({ pictureStatus, page, request, received, others, visit }: Case): string | undefined {
   if (pictureStatus !== 410) return undefined;
-  const hasCookie = 'cookie' in request.headers || 'set-cookie' in (received?.headers ?? {});
+  const ofPerson = others.filter((other) => other.visit.person.id === visit.person.id);
+  const responses = [received, ...ofPerson.map((other) => other.received)];
+  const hasCookie = 'cookie' in request.headers || responses.some((one) => one?.headers['set-cookie']);
   return `effect: a one-time picture is used up${page.preset && hasCookie ? ', by a preset that omits cookies' : ''}`;
 }
 

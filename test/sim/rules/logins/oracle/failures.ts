@@ -37,7 +37,12 @@ export function failure(one: Case): string | undefined {
     return `failure: a request gets ${received?.status ?? 'no response'}${cause}`;
   // A response with a new session names its own picture, so it has other bytes.
   const differs = one.page.hasPicture && one.caused.some(({ headers }) => 'set-cookie' in headers);
-  const isOnlySource = differs || isVersionGone(one) || getsOnlyOwnResponses(one) || hasPersonalSource(one);
+  const isOnlySource =
+    differs ||
+    isVersionGone(one) ||
+    isWrittenSince(one) ||
+    getsOnlyOwnResponses(one) ||
+    hasPersonalSource(one);
   const needsFirstSource = isOnlySource && (deaths.length > 0 || mayReadAlong(one));
   if (!received.isWhole) return needsFirstSource ? undefined : `failure: a download is cut${cause}`;
   // The reader of a stalled body tries one other source. If that has other bytes, it waits, and spares the origin.
@@ -84,6 +89,12 @@ function isVersionGone(one: Case): boolean {
   return source !== undefined && one.direct.some(({ stamp }) => stamp !== source.whole.stamp);
 }
 
+/** After a write, a validator no longer shows that another response has the same bytes. */
+function isWrittenSince(one: Case): boolean {
+  const since = sourceOf(one)?.at ?? Number.POSITIVE_INFINITY;
+  return one.arrivals.some(({ request, status, at }) => !isSafe(request) && status < 400 && at > since);
+}
+
 /**
  * An ETag proves nothing across requesters, so a member's unshareable response cannot continue a shared body. It is the only
  * one for a listed address, and after the origin has begun to refuse guests.
@@ -125,6 +136,7 @@ export function stampede(one: Case): string | undefined {
   const { page, own, arrivals, steps, others, recording } = one;
   const [last] = own;
   if (!last || page.rule.authorize || !page.hasLength || page.thinkMs > LOCK_MS - SLACK_MS) return undefined;
+  if (page.preset === 'wordpress' && page.path.endsWith('.php')) return undefined;
   if (recording.plot.steps.some(({ type }) => type === 'kill')) return undefined;
   if (
     steps.some(
