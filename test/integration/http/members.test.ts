@@ -364,7 +364,7 @@ it('gives a client with a session a file that keepRemoved keeps', async () => {
   expect((await get({ cookie: 'session=1' }, '/a.js')).text).toBe('code');
 });
 
-it("cuts a person's own variant if the origin breaks it off, and sends no second request", async () => {
+it("cuts a person's own variant if the origin breaks it off, and lets a waiting request go by itself", async () => {
   let first: ServerResponse | undefined;
   const { under, origin } = await begin(({ headers }, response) => {
     response.writeHead(200, { 'cache-control': 'max-age=60', etag: '"a"', 'content-length': 8 });
@@ -373,10 +373,13 @@ it("cuts a person's own variant if the origin breaks it off, and sends no second
     // Both requests must be there before the head.
     void elapse(200, 'slowness').then(() => response.write('MMMM'));
   });
-  const responses = await Promise.all([1, 2].map(() => fetch(under.url, { headers: { 'x-key': 'a' } })));
+  const responses = [1, 2].map(() => fetch(under.url, { headers: { 'x-key': 'a' } }));
+  await Promise.race(responses);
   first?.destroy();
-  const texts = await Promise.all(responses.map((response) => response.text().catch(() => 'cut')));
-  expect([...texts, origin.seen.length]).toEqual(['cut', 'cut', 1]);
+  const texts = await Promise.all(
+    responses.map(async (response) => (await response).text().catch(() => 'cut')),
+  );
+  expect([...texts.sort(), origin.seen.length]).toEqual(['MMMMMMMM', 'cut', 2]);
 });
 
 it('continues a shared download under authorize with a response that sets a cookie', async () => {
