@@ -42,6 +42,14 @@ export const RED_SEEDS: readonly RedSeed[] = [
   },
   {
     world: 'logins',
+    seed: 310_193,
+    basic: true,
+    what: /^effect: a request for the rest of a body renews a session too late for its client$/,
+    cause:
+      'If the origin fails or refuses guests, a shared body is continued with the session of its reader.',
+  },
+  {
+    world: 'logins',
     seed: 2_000_006,
     what: /^effect: a one-time picture is used up, by a preset that omits cookies$/,
     cause: 'A preset requests a picture without cookies, and again with them if it cannot be stored.',
