@@ -49,6 +49,11 @@ describe('The five rules', () => {
     expect(reportOf({ seed, basic: true }, outcome)).toBe('');
   });
 
+  it('hold if a member writes a page that its PoP does not know to be stored', async () => {
+    const options = { seed: 5_100_435 };
+    expect(reportOf(options, await runScenario(options))).toBe('');
+  });
+
   // A cluster that never used these features would keep the rules, too.
   it.each(FEATURES)('have met %s in these seeds', (name) => {
     expect(totalOf(name, ofSeeds)).toBeGreaterThan(10);
