@@ -72,7 +72,7 @@ function changesOf(evidence: Evidence, { path }: Target): number {
     ofNeighbors.length +
     revisionsOf(evidence.history, path).length -
     1 +
-    events.filter((one) => (one.path ?? path) === path).length
+    events.filter((one) => evidence.concerns(one, path)).length
   );
 }
 
@@ -128,7 +128,7 @@ function ofTotal(evidence: Evidence, target: Target): Finding | undefined {
   );
   // A parent whose request for the head has waited too long for a connection passes the range on. Its child asks again.
   const secondHead = throughParent > 0 && evidence.setup.originConnections !== undefined ? 32 * KIB : 0;
-  // A paused download that gives up its connection loses what is on the way.
+  // When connections are limited, a PoP closes paused responses. It must then fetch their unread bytes again.
   const givenWay = evidence.setup.originConnections === undefined ? 0 : 2 * IN_FLIGHT_BYTES;
   const [sent, most] = [
     sum(fetches, ({ bytes }) => bytes),

@@ -40,7 +40,7 @@ export function failure(one: Case): string | undefined {
   const isOnlySource =
     differs ||
     isVersionGone(one) ||
-    isWrittenSince(one) ||
+    isBrokenAfterWrite(one) ||
     getsOnlyOwnResponses(one) ||
     hasPersonalSource(one);
   const needsFirstSource = isOnlySource && (deaths.length > 0 || mayReadAlong(one));
@@ -89,9 +89,10 @@ function isVersionGone(one: Case): boolean {
   return source !== undefined && one.direct.some(({ stamp }) => stamp !== source.whole.stamp);
 }
 
-/** After a write, a validator no longer shows that another response has the same bytes. */
-function isWrittenSince(one: Case): boolean {
-  const since = sourceOf(one)?.at ?? Number.POSITIVE_INFINITY;
+/** Whether the source has broken, and a write has ended the trust in its validator. Another response may have other bytes. */
+function isBrokenAfterWrite(one: Case): boolean {
+  const source = sourceOf(one);
+  const since = source?.fault ? source.at : Number.POSITIVE_INFINITY;
   return one.arrivals.some(({ request, status, at }) => !isSafe(request) && status < 400 && at > since);
 }
 
