@@ -21,13 +21,6 @@ export const RED_SEEDS: readonly RedSeed[] = [
   },
   {
     world: 'crowds',
-    seed: 4_201_237,
-    what: /^a (?:request gets 503|response is cut), beside its parent's response from before a change$/,
-    cause:
-      "The PoP turns to an origin that allows one response for each client, and cannot tell when its parent's has ended.",
-  },
-  {
-    world: 'crowds',
     seed: 4_201_602,
     what: /^a request gets 502 \(connection_refused\), at a PoP without a way to the origin, during a move$/,
     cause: 'For a moment, its parent has another origin, and refuses the request.',

@@ -114,6 +114,8 @@ export interface ParentRequest extends Pick<ChildRequest, 'path' | 'headers' | '
   trustsValidator(response: Fields): boolean;
   /** Sends it to the origin, with other headers, if the parents fail during the body. */
   direct(headers: Fields): Promise<OriginResponse>;
+  /** Called when a parent's response is given up before its end. */
+  left(): void;
 }
 
 export interface FromParent {

@@ -3,7 +3,7 @@ import { key16Of } from '../../../protocol/core/ids.ts';
 import { isFailure } from '../../../protocol/core/origin-statuses.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { arrived, type Replica } from '../../../protocol/core/replica.ts';
-import { sliceKey, sliceOf } from '../../../protocol/core/slices.ts';
+import { fileKeyOf, sliceKey, sliceOf } from '../../../protocol/core/slices.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
 import { routeOf } from '../../../protocol/sites/routes.ts';
 import type { Resolved } from '../admission/request.ts';
@@ -32,6 +32,7 @@ import { PURPOSES } from './purposes.ts';
 import { likeClientsOf } from './requests.ts';
 import { isRevalidable, withProof } from './revalidations.ts';
 import { carriesSession, renewsSession } from './sessions.ts';
+import { IDLE_MS } from './slices/download.ts';
 import { lastOfRun } from './slices/runs.ts';
 import type { Slicer } from './slices/slicer.ts';
 
@@ -346,7 +347,9 @@ export class Upstream {
     fill: Fill,
   ): Promise<Fetched | undefined> {
     const { demand, clock } = this.#context.deps;
+    const { sliceTurns } = this.#context;
     const { ticket } = fill;
+    const reader = { network: request.requester.network, key: fileKeyOf(request.resolved.key) };
     const [startedAt, requestedAt] = [clock.monotonic(), demand.now()];
     const asking = route.fetch?.({
       ...request,
@@ -355,6 +358,8 @@ export class Upstream {
       isShareable: (response) => isShareablePart(this.#context, request.resolved, response),
       trustsValidator: (first) => !isOvertaken(this.#context, ticket, first),
       direct: async (headers) => (await this.#send({ ...request, headers }, [], fill)).response,
+      // The parent waits that long for another reader. As long again covers the way there, and its last slice.
+      left: () => sliceTurns.leftAtParent(reader, 2 * IDLE_MS),
     });
     const answer = await during(request.requester.stopwatch, 'peer', asking);
     if (!answer) return undefined;

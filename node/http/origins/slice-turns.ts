@@ -1,10 +1,12 @@
 import { hash } from 'node:crypto';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { memoized } from '../../../protocol/core/memoized.ts';
 import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import { fileKeyOf, SLICE_BYTES } from '../../../protocol/core/slices.ts';
 import { retryAfterMsOf } from './background.ts';
 import { discard } from './bodies.ts';
 import type { OriginResponse } from './origin.ts';
@@ -14,16 +16,17 @@ import type { OriginResponse } from './origin.ts';
 //
 // A viewer seeks to slice 20. The origin is still sending slice 3, which was read ahead, and responds with 503. The request
 // is repeated once slice 3 has arrived. From then on, that viewer's slices are requested one at a time, and none ahead.
-// The viewer's own request for the URL is repeated in the same way, as after a write has ended the head.
+// The viewer's own request for the URL is repeated in the same way, as after a write has ended the head. The origin also
+// counts a parent's response as the viewer's, and that stays open for a moment after this PoP has given it up.
 
 /** How long a reader's requests go one at a time, real ms. */
 const SERIAL_MS = 10 * 60_000;
-const SERIAL_MAX = 16_384;
+const READERS_MAX = 16_384;
 
 /** A client network with one URL. */
 export interface Reader {
   readonly network: string;
-  readonly key: string;
+  readonly key: ResourceKey;
 }
 
 /** A request that this PoP has open for a reader. */
@@ -51,7 +54,8 @@ export class SliceTurns {
   readonly #clock: Clock;
   readonly #open = new Map<string, Set<Competitor>>();
   /** Monotonic ms. */
-  readonly #serialUntil = new BoundedMap<string, number>(SERIAL_MAX);
+  readonly #serialUntil = new BoundedMap<string, number>(READERS_MAX);
+  readonly #atParentUntil = new BoundedMap<string, number>(READERS_MAX);
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -59,10 +63,12 @@ export class SliceTurns {
 
   /** Whether the origin has refused a request of a reader while it had another. */
   isSerial(reader: Reader): boolean {
-    return (
-      this.#serialUntil.size > 0 &&
-      this.#clock.monotonic() < (this.#serialUntil.get(hashOf(nameOf(reader))) ?? 0)
-    );
+    return this.#msUntil(this.#serialUntil, reader) > 0;
+  }
+
+  /** Notes that a parent may keep a response open for this long, which nobody here reads any more. */
+  leftAtParent(reader: Reader, ms: number): void {
+    this.#atParentUntil.set(hashOf(nameOf(reader)), this.#clock.monotonic() + ms);
   }
 
   /** Counts a request as open, until the result is called. */
@@ -103,15 +109,23 @@ export class SliceTurns {
     return this.sendSlice(reader, send);
   }
 
-  /** Sends a client's own request at once. Repeats it if the origin refuses it beside the slices of that reader. */
+  /** Sends a request to the origin at once. Repeats it if that refuses it beside the extra responses of its reader. */
   sendOwn<Fetched extends Answered>(reader: Reader, send: () => Promise<Fetched>): Promise<Fetched> {
-    if (this.#competitorsOf(reader).length === 0) return send();
+    const ofFile = { network: reader.network, key: fileKeyOf(reader.key) };
+    if (this.#competitorsOf(reader).length === 0 && this.#msUntil(this.#atParentUntil, ofFile) <= 0)
+      return send();
     return send().then(async (fetched) => {
       if (!isCrowded(fetched.response)) return fetched;
       discard(fetched.response);
       await Promise.all(this.#competitorsOf(reader).map((other) => other.giveWay()));
+      const ms = this.#msUntil(this.#atParentUntil, ofFile);
+      if (ms > 0) await sleep(this.#clock, ms);
       return send();
     });
+  }
+
+  #msUntil(times: BoundedMap<string, number>, reader: Reader): number {
+    return times.size > 0 ? (times.get(hashOf(nameOf(reader))) ?? 0) - this.#clock.monotonic() : 0;
   }
 
   #competitorsOf(reader: Reader): Competitor[] {

@@ -206,7 +206,7 @@ export class ParentClient {
     link: ParentLink,
     place: SlotClaim,
     file: Resolved,
-    { path, headers, isBackground, stripped, requester, source, signal, interim }: ParentRequest,
+    { path, headers, isBackground, stripped, requester, source, signal, interim, left }: ParentRequest,
     sources: NamedPop[],
     traceparent: string | undefined,
   ): Promise<Answer> {
@@ -243,6 +243,7 @@ export class ParentClient {
     );
     const close = () => {
       signal.removeEventListener('abort', close);
+      if (arriving.isUnfinished) left();
       arriving.fail(ABANDONED);
       relayed.close();
     };

@@ -83,6 +83,12 @@ export class ParentResponse {
     return this.#wake !== undefined;
   }
 
+  /** Whether the parent is in the middle of a successful response. */
+  get isUnfinished(): boolean {
+    const head = this.#head;
+    return this.#end === undefined && !!head && head.status < 300 && this.#received !== head.length;
+  }
+
   /** Takes a part of the call. */
   received(bytes: Uint8Array): void {
     this.#guard(() => decodePart(bytes));

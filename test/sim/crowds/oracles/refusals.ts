@@ -10,8 +10,6 @@ import { about, type Evidence, type Finding, inSeconds, sum } from './evidence.t
 const PATIENCE_MS = { usual: 29_000, short: 9_000 };
 /** Time for which a failure of the origin may still affect new requests, ms. */
 const AFTERMATH_MS = 2_000;
-/** Time for which a download stays open without its client: 2 s at its PoP, and 2 s more at the parent, ms. */
-const ABANDONED_MS = 4_000;
 /** Lifetime of a 404 under the preset `static`, ms. */
 const STATIC_404_MS = 10_000;
 
@@ -32,18 +30,10 @@ export function* judgeRefusals(evidence: Evidence): Generator<Finding> {
 
 /** Tells the failures of `red-seeds.ts` from others. */
 function circumstanceOf(evidence: Evidence, exchange: Exchange): string {
-  const { visit, address, path, end } = exchange;
-  if (visit.pop === evidence.setup.cutOff && evidence.during(exchange, ['move'], AFTERMATH_MS).length > 0)
-    return ', at a PoP without a way to the origin, during a move';
-  const fetches = evidence.fetchesOf(exchange).filter((fetch) => overlap(fetch, exchange));
-  const isAtParent = (fetch: Fetch) =>
-    fetch.pop !== visit.pop && fetch.headers['x-forwarded-for'] === address && fetch.status < 300;
-  const hasChanged = evidence
-    .during({ start: 0, end }, ['purge', 'write', 'change', 'move'])
-    .some((event) => evidence.concerns(event, path));
-  return hasChanged && fetches.some(isAtParent) && fetches.some(({ fault }) => fault === 'crowded')
-    ? ", beside its parent's response from before a change"
-    : '';
+  const isCutOffInMove =
+    exchange.visit.pop === evidence.setup.cutOff &&
+    evidence.during(exchange, ['move'], AFTERMATH_MS).length > 0;
+  return isCutOffInMove ? ', at a PoP without a way to the origin, during a move' : '';
 }
 
 function mayRefuse(evidence: Evidence, exchange: Exchange, status: number): boolean {
@@ -153,15 +143,11 @@ function competes(evidence: Evidence, exchange: Exchange): boolean {
   const { address, path, file } = exchange;
   const isPlain =
     evidence.isSliced(file) && evidence.exchangesOf(exchange).every((one) => evidence.isAnonymous(one));
-  const lingerMsOf = ({ ending }: Exchange) =>
-    ending === 'left' && evidence.setup.pops > 1 ? ABANDONED_MS : 0;
   return (
     !isPlain ||
     evidence.history.exchanges.some(
       (other) =>
-        other !== exchange &&
-        other.address === address &&
-        (other.path !== path || overlap(other, exchange, lingerMsOf(other))),
+        other !== exchange && other.address === address && (other.path !== path || overlap(other, exchange)),
     )
   );
 }
