@@ -134,8 +134,7 @@ export class Upstream {
       throw new PresageError('ORIGIN_UNREACHABLE', 'the origin has asked for a pause', { status: 429 });
     if (request.purpose === 'holders' || (request.replication?.isPeersOnly && fill.waiters.abandonIfAlone()))
       throw new PresageError('CONTENT_MISSING', 'no other PoP has sent the file');
-    if (this.#wouldHideWrite(request))
-      throw new PresageError('CONTENT_UNCACHEABLE', 'a client with a session has just written the URL');
+    this.#refuseToHideWrite(request);
     if (use) fill.askAgain(ticketFor(this.#context, request.resolved));
     const suspect = [request.stored, found].find((one) => one && (isAudit || !index.isTrusted(one.replica)));
     const sent = likeClientsOf(this.#context, request, model);
@@ -155,13 +154,14 @@ export class Upstream {
       : { ...(await this.#askOrigin(fill, sent, undefined)), sent };
   }
 
-  /** Whether a fill would bring the page for guests unasked, although a member has just written it and will read it next. */
-  #wouldHideWrite({ purpose, replication, resolved, stored }: FillRequest): boolean {
+  /** Throws if a fill would bring the page for guests unasked, although a member has just written it and will read it next. */
+  #refuseToHideWrite({ purpose, replication, resolved, stored }: FillRequest): void {
     const { index } = this.#context.deps;
     const isGuess = replication
       ? purpose !== 'published' && !replication.isAnnounced
-      : purpose === 'refresh' || purpose === 'renewal';
-    return isGuess && stored?.validity(index) !== 'valid' && index.isWrittenBySession(resolved.key16);
+      : purpose === 'refresh' || purpose === 'renewal' || purpose === 'audit';
+    if (isGuess && stored?.validity(index) !== 'valid' && index.isWrittenBySession(resolved.key16))
+      throw new PresageError('CONTENT_UNCACHEABLE', 'a client with a session has just written the URL');
   }
 
   /** Keeps the holders in reserve if the stored response is too old to be served when the origin fails. */
@@ -398,6 +398,8 @@ export class Upstream {
     const { clock } = this.#context.deps;
     const { resolved, credentials, interim, stored, staleIfError, source, isBackground } = request;
     if (lacksCredentials(request)) throw new PresageError('CONTENT_UNCACHEABLE');
+    // The write may have come while the request was waiting for its turn, or be the reason why it is repeated.
+    this.#refuseToHideWrite(request);
     if (isBackground && this.#hasOldRules(resolved))
       throw new PresageError('CONTENT_FENCED', 'the rules have changed since the request was planned');
     const startedAt = clock.monotonic();

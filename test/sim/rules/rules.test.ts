@@ -49,9 +49,11 @@ describe('The five rules', () => {
     expect(reportOf({ seed, basic: true }, outcome)).toBe('');
   });
 
-  it('hold if a member writes a page that its PoP does not know to be stored', async () => {
-    const options = { seed: 5_100_435 };
-    expect(reportOf(options, await runScenario(options))).toBe('');
+  it.each([
+    ['that its PoP does not know to be stored', 5_100_435],
+    ['whose audit is under way', 5_100_481],
+  ])('hold if a member writes a page %s', async (_, seed) => {
+    expect(reportOf({ seed }, await runScenario({ seed }))).toBe('');
   });
 
   // A cluster that never used these features would keep the rules, too.
