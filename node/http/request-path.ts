@@ -1,3 +1,4 @@
+import { codeOf, type ErrorCode, PresageError } from '../../protocol/core/errors.ts';
 import type { Admission, AdmissionVerdict, Arrived, Refusal } from './admission/admission.ts';
 import { type Admitted, type Exchange, takesHints } from './admission/exchange.ts';
 import { FLOODED, kindOf } from './admission/fetch-queue.ts';
@@ -12,6 +13,7 @@ import { overflowReply } from './delivery/overflow.ts';
 import type { Exchanges, OpenExchange } from './exchanges.ts';
 import type { Confirmations } from './fills/confirmations.ts';
 import { continuedReply } from './fills/continued-reply.ts';
+import { isBeforeMove } from './fills/origin-fetch.ts';
 import type { Slices } from './fills/slices/slices.ts';
 import type { MemoryHits } from './memory-hits.ts';
 import type { ClientSocket } from './messages/messages.ts';
@@ -64,18 +66,19 @@ export function receive(
   return hit ?? verdict;
 }
 
-/** Serves a request from any kind of connection, in the main thread. */
-export function handle(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmitted): void {
+/** Serves a request from any kind of connection, in the main thread. `isAgain` if it has been admitted before. */
+export function handle(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmitted, isAgain = false): void {
   const { exchanges, delivery, reports } = parts;
   const { message, response, stopwatch } = channel;
   if (exchanges.mustWait(channel)) {
     handleInTurn(parts, channel, onAdmitted);
     return;
   }
-  const received = response.begun
-    ? parts.admission.admit(message, message.socket, stopwatch.startedAt)
-    : ((message.received as AdmissionVerdict | undefined) ??
-      receive(parts, message, message.socket, onAdmitted, stopwatch.arrival));
+  const received =
+    response.begun || isAgain
+      ? parts.admission.admit(message, message.socket, stopwatch.startedAt)
+      : ((message.received as AdmissionVerdict | undefined) ??
+        receive(parts, message, message.socket, onAdmitted, stopwatch.arrival));
   const refuse = async (refusal: Refusal, pendingLease?: PendingLease) =>
     reports.refused(
       refusal,
@@ -92,10 +95,27 @@ export function handle(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmi
     handleInTurn(parts, channel, onAdmitted);
   else {
     // 3. Wait for the client's turn.
-    const run = () => exchanges.run(received, channel, (exchange) => serve(parts, exchange), refuse);
+    const run = async () => {
+      let hasMoved = false;
+      const attempt = (exchange: OpenExchange) =>
+        serve(parts, exchange).catch((failure: unknown) => {
+          hasMoved = isLostInMove(parts, exchange, codeOf(failure));
+          if (!hasMoved) throw failure;
+        });
+      await exchanges.run(received, channel, attempt, refuse);
+      if (hasMoved && !response.destroyed) handle(parts, channel, undefined, true);
+    };
     reports.recorder.around(message, stopwatch.startedAt, run);
   }
 }
+
+/** Whether a guest's read has not reached an origin that its site has left meanwhile. It then begins again. */
+const isLostInMove = ({ context }: Parts, exchange: OpenExchange, failure: ErrorCode | undefined): boolean =>
+  failure === 'ORIGIN_UNREACHABLE' &&
+  exchange.request.method === 'GET' &&
+  exchange.request.lane === 'anonymous' &&
+  !(exchange.hasBody || exchange.bypass || exchange.response.begun || exchange.response.headersSent) &&
+  isBeforeMove(context, exchange.resolved);
 
 /** Serves a pipelined request once the earlier responses of its connection are complete, and have left their places. */
 function handleInTurn(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmitted): void {
@@ -222,6 +242,7 @@ async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
     : await hereOrElsewhere(parts, exchange, await choose(parts, exchange));
   for (;;) {
     const chosen = next;
+    if (isLostInMove(parts, exchange, chosen.source.error)) throw new PresageError('ORIGIN_UNREACHABLE');
     const { reply, ended } = reports.watched(exchange, continued(parts, exchange, chosen));
 
     // 6. Deliver.

@@ -20,12 +20,6 @@ export const RED_SEEDS: readonly RedSeed[] = [
     cause: 'A PoP that starts without its peers revalidates, and a write that has kept the ETag gives a 304.',
   },
   {
-    world: 'crowds',
-    seed: 4_201_602,
-    what: /^a request gets 502 \(connection_refused\), at a PoP without a way to the origin, during a move$/,
-    cause: 'For a moment, its parent has another origin, and refuses the request.',
-  },
-  {
     world: 'logins',
     seed: 4,
     basic: true,

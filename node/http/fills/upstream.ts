@@ -293,13 +293,16 @@ export class Upstream {
     const send = (fields: Fields) => {
       if (fill.result)
         return Promise.reject(new PresageError('CONTENT_MISSING', 'a peer has delivered first'));
-      const isDirect = conditions.length > 0 && !deps.fetchTimes.isFailing(routeOf(request.resolved));
+      const isCutOff = deps.fetchTimes.isFailing(routeOf(request.resolved));
+      const isDirect = conditions.length > 0 && !isCutOff;
       const route = isDirect || request.purpose === 'refresh' ? undefined : fill.route();
-      return route
+      const sent = route
         ? this.#sendBy(route, request, fields, fill)
-        : this.#send(request, [...conditions, ...fields], fill).catch((error) =>
-            this.#sendAround(coded(error), request, fields, fill),
-          );
+        : this.#send(request, [...conditions, ...fields], fill);
+      // A PoP that trusts its own way does not wait for a parent that is full, so it may have to ask again.
+      return route && isCutOff
+        ? sent
+        : sent.catch((error) => this.#sendAround(coded(error), request, fields, fill));
     };
     if (slice) return this.#parts.slicer.fetchSlice(slice, request, fill, send);
     if (request.ownRange) return this.#parts.slicer.fetchOwnRange(request, request.ownRange, send);

@@ -5,6 +5,7 @@ import { isDenial } from '../../../../protocol/core/origin-statuses.ts';
 import { highest } from '../../../../protocol/core/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../../protocol/core/ports/metrics.ts';
 import { NO_TRACER } from '../../../../protocol/core/ports/tracer.ts';
+import { sleep } from '../../../../protocol/core/ports/waiting.ts';
 import type { World } from '../../../../protocol/core/ports/world.ts';
 import type { NamedPop } from '../../../../protocol/core/replica.ts';
 import type { PurgeSet } from '../../../../protocol/purge/invalidation/purge-set.ts';
@@ -15,7 +16,8 @@ import {
 } from '../../../../protocol/replication/parent-messages.ts';
 import { SOURCES_MAX } from '../../../../protocol/replication/provenance/signature.ts';
 import type { Audience } from '../../../../protocol/sites/audience.ts';
-import { wayOf } from '../../../../protocol/sites/periods.ts';
+import { SPREAD_MS, wayOf } from '../../../../protocol/sites/periods.ts';
+import type { Sites } from '../../../../protocol/sites/sites.ts';
 import type { SlotClaim } from '../../../platform/fair-queue.ts';
 import { ABANDONED, type Requester } from '../../admission/quotas.ts';
 import type { Resolved } from '../../admission/request.ts';
@@ -34,7 +36,7 @@ import { RelayedSlices } from './relayed-slices.ts';
 
 /** Time that a parent may take beyond `originTimeout` to report a failure of the origin, real ms. */
 const PAUSE_MS = 120_000;
-/** How often a PoP that needs its parent asks again after a response that is older than a purge. */
+/** How often a PoP that needs its parent asks again while a purge or a charter spreads. */
 const REPEATS_MAX = 2;
 /** Errors of a parent's own request after which a client may still reach the origin directly. */
 const UNANSWERED = new Set(['ORIGIN_UNREACHABLE', 'ORIGIN_BUSY', 'ORIGIN_TLS']);
@@ -43,6 +45,7 @@ export interface ParentClientDeps
   extends ParentLinkDeps,
     Pick<World, 'metrics' | 'log' | 'demand' | 'tracer'> {
   readonly audience: Audience;
+  readonly sites: Pick<Sites, 'ofId' | 'all'>;
   readonly purges: Pick<PurgeSet, 'covers' | 'isUpToDate' | 'beginPull'>;
   nameOf(pop: PopId): string | undefined;
 }
@@ -142,6 +145,15 @@ export class ParentClient {
           if (!request.needsParent || repeats++ === REPEATS_MAX) return undefined;
           untried.unshift(pop);
         }
+        if (
+          mayWait &&
+          error.data.code === 'CONTENT_FORBIDDEN' &&
+          this.#isCurrent(file) &&
+          repeats++ < REPEATS_MAX
+        ) {
+          await sleep(this.#deps.clock, SPREAD_MS / REPEATS_MAX);
+          untried.unshift(pop);
+        }
         const isDirect = UNANSWERED.has(error.code);
         if (
           !request.isBackground &&
@@ -154,6 +166,10 @@ export class ParentClient {
       }
     }
     return undefined;
+  }
+
+  #isCurrent({ site }: Resolved): boolean {
+    return this.#deps.sites.ofId(site.id) === site;
   }
 
   #linkTo(pop: PopId): ParentLink {

@@ -18,22 +18,13 @@ export function* judgeRefusals(evidence: Evidence): Generator<Finding> {
     const { ending, head, start } = exchange;
     const status = head?.status ?? 200;
     if (ending === undefined) yield about(exchange, 'a request never ends');
-    else if (ending === 'cut' && !mayBeCut(evidence, exchange))
-      yield about(exchange, `a response is cut${circumstanceOf(evidence, exchange)}`);
+    else if (ending === 'cut' && !mayBeCut(evidence, exchange)) yield about(exchange, 'a response is cut');
     else if (head && ![200, 206, 304].includes(status) && !mayRefuse(evidence, exchange, status)) {
       const error = /error=(\w+)/.exec(head.headers.get('proxy-status') ?? '')?.[1];
-      const what = `a request gets ${status}${error ? ` (${error})` : ''}${circumstanceOf(evidence, exchange)}`;
+      const what = `a request gets ${status}${error ? ` (${error})` : ''}`;
       yield about(exchange, what, `after ${inSeconds(head.at - start)}`);
     }
   }
-}
-
-/** Tells the failures of `red-seeds.ts` from others. */
-function circumstanceOf(evidence: Evidence, exchange: Exchange): string {
-  const isCutOffInMove =
-    exchange.visit.pop === evidence.setup.cutOff &&
-    evidence.during(exchange, ['move'], AFTERMATH_MS).length > 0;
-  return isCutOffInMove ? ', at a PoP without a way to the origin, during a move' : '';
 }
 
 function mayRefuse(evidence: Evidence, exchange: Exchange, status: number): boolean {
