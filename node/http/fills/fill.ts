@@ -233,6 +233,8 @@ export interface UpstreamRequest {
   readonly headers: Fields;
   /** Set if the request has lost cookies, so that its response must be validated (`stripped-responses.ts`). */
   readonly stripped?: Stripped | undefined;
+  /** Set if it continues a body whose source has failed. */
+  readonly isContinuation?: true;
 }
 
 /** A request whose response other clients may read. Fills take no other; `requests.ts` makes them. */

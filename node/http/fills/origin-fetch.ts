@@ -72,6 +72,8 @@ export function fetchDirectly(
   fields: Fields,
   how: Sending,
 ): Promise<Fetched> {
+  // The requests for which it would wait may be waiting for that very body.
+  if (request.isContinuation) return fetchOnce(context, request, fields, how);
   const reader = { network: request.requester.network, key: request.resolved.key };
   return context.sliceTurns.sendOwn(reader, () => fetchOnce(context, request, fields, how));
 }

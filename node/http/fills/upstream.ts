@@ -360,7 +360,8 @@ export class Upstream {
       signal: fill.waiters.signal,
       isShareable: (response) => isShareablePart(this.#context, request.resolved, response),
       trustsValidator: (first) => !isOvertaken(this.#context, ticket, first),
-      direct: async (headers) => (await this.#send({ ...request, headers }, [], fill)).response,
+      direct: async (headers) =>
+        (await this.#send({ ...request, headers, isContinuation: true }, [], fill)).response,
       // The parent waits that long for another reader. As long again covers the way there, and its last slice.
       left: () => sliceTurns.leftAtParent(reader, 2 * IDLE_MS),
     });
