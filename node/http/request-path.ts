@@ -13,7 +13,6 @@ import { overflowReply } from './delivery/overflow.ts';
 import type { Exchanges, OpenExchange } from './exchanges.ts';
 import type { Confirmations } from './fills/confirmations.ts';
 import { continuedReply } from './fills/continued-reply.ts';
-import { isBeforeMove } from './fills/origin-fetch.ts';
 import type { Slices } from './fills/slices/slices.ts';
 import type { MemoryHits } from './memory-hits.ts';
 import type { ClientSocket } from './messages/messages.ts';
@@ -96,26 +95,26 @@ export function handle(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmi
   else {
     // 3. Wait for the client's turn.
     const run = async () => {
-      let hasMoved = false;
+      let isOutdated = false;
       const attempt = (exchange: OpenExchange) =>
         serve(parts, exchange).catch((failure: unknown) => {
-          hasMoved = isLostInMove(parts, exchange, codeOf(failure));
-          if (!hasMoved) throw failure;
+          isOutdated = mayBeginAgain(parts, exchange, codeOf(failure));
+          if (!isOutdated) throw failure;
         });
       await exchanges.run(received, channel, attempt, refuse);
-      if (hasMoved && !response.destroyed) handle(parts, channel, undefined, true);
+      if (isOutdated && !response.destroyed) handle(parts, channel, undefined, true);
     };
     reports.recorder.around(message, stopwatch.startedAt, run);
   }
 }
 
-/** Whether a guest's read has not reached an origin that its site has left meanwhile. It then begins again. */
-const isLostInMove = ({ context }: Parts, exchange: OpenExchange, failure: ErrorCode | undefined): boolean =>
+/** Whether a guest's read has not reached the origin under a charter that has since been replaced. It then begins again. */
+const mayBeginAgain = ({ context }: Parts, exchange: OpenExchange, failure: ErrorCode | undefined): boolean =>
   failure === 'ORIGIN_UNREACHABLE' &&
   exchange.request.method === 'GET' &&
   exchange.request.lane === 'anonymous' &&
   !(exchange.hasBody || exchange.bypass || exchange.response.begun || exchange.response.headersSent) &&
-  isBeforeMove(context, exchange.resolved);
+  context.deps.site(exchange.resolved.name) !== exchange.resolved.site;
 
 /** Serves a pipelined request once the earlier responses of its connection are complete, and have left their places. */
 function handleInTurn(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmitted): void {
@@ -242,7 +241,7 @@ async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
     : await hereOrElsewhere(parts, exchange, await choose(parts, exchange));
   for (;;) {
     const chosen = next;
-    if (isLostInMove(parts, exchange, chosen.source.error)) throw new PresageError('ORIGIN_UNREACHABLE');
+    if (mayBeginAgain(parts, exchange, chosen.source.error)) throw new PresageError('ORIGIN_UNREACHABLE');
     const { reply, ended } = reports.watched(exchange, continued(parts, exchange, chosen));
 
     // 6. Deliver.

@@ -208,6 +208,7 @@ export class Upstream {
           sliceOf(request.resolved.key) ||
           (stored.fresh(demand.now()) &&
             stored.validity(index) !== 'unconfirmed' &&
+            !stored.isForeignTo(request.lines, demand.now()) &&
             stored.selectedBy(request.lines));
         if (!isUsable) return found.stored.then(() => undefined);
         void found.stored.then((replica) => this.#auditor.sample(request, replica));

@@ -242,7 +242,10 @@ function fromPeersAtMost(evidence: Evidence, target: Target, pop: number): numbe
   // What a bad relay has sent is fetched again from another PoP.
   const failures =
     evidence.fetchesOf(target).filter(({ fault }) => fault).length + (evidence.setup.badRelay ? 1 : 0);
-  const attempts = 1 + changesOf(evidence, target) + failures;
+  // Without a validator, only a new body can confirm a preset's copy for a second address.
+  const { validator, lifetime } = target.file;
+  const confirmations = validator === 'none' && lifetime === 'unstated' && evidence.setup.site.preset ? 1 : 0;
+  const attempts = 1 + changesOf(evidence, target) + failures + confirmations;
   const needed = sum(exchanges, (exchange) => neededFor(evidence, exchange, PARENT_WINDOW_BYTES));
   // A PoP that cannot reach the origin may pull an expired copy, and then gets all of the file again from its parent.
   const mayPull = evidence.setup.ownRequests !== 'off' || pop === evidence.setup.cutOff;
