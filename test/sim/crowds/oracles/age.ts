@@ -97,7 +97,12 @@ function storedAt(evidence: Evidence, exchange: Exchange): number {
 function hasNewer(evidence: Evidence, exchange: Exchange, successor: Revision): boolean {
   const { start, visit } = exchange;
   const crashes = evidence.during({ start: successor.at, end: start }, ['crash']);
-  if (evidence.mayEvict || crashes.some((crash) => popOf(crash) === visit.pop)) return false;
+  const isWithdrawn = evidence
+    .fetchesOf(exchange)
+    .some(
+      (one) => one.pop === visit.pop && one.status === 404 && one.start > successor.at && one.end < start,
+    );
+  if (evidence.mayEvict || isWithdrawn || crashes.some((crash) => popOf(crash) === visit.pop)) return false;
   return evidence.exchangesOf(exchange).some(
     (other) =>
       other.visit.pop === visit.pop &&
