@@ -6,7 +6,7 @@ import { cacheControlOf } from '../semantics/cache-control.ts';
 import { CACHED_FOR_FIELD, withLag } from '../semantics/cached-for.ts';
 import { type Fields, linesOf } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
-import { confirms, freshenedFields } from '../semantics/validators.ts';
+import { confirms, freshenedFields, isProvisional } from '../semantics/validators.ts';
 import type { EdgeContext } from './context.ts';
 import { type Fetched, type StoredResponse, storedFields } from './stored-response.ts';
 
@@ -38,6 +38,8 @@ export async function freshen(
   const update = withLag(storedFields(response, []), stored.headers, receivedAt - stored.replica.receivedAt);
   if (stored.validity(index) === 'unconfirmed' || !confirms(update, stored.headers, response.receivedAt))
     return undefined;
+  // With a later Date, it would no longer show that its validator may belong to two versions.
+  if (isProvisional(stored.headers)) return undefined;
   const kept = stored.headers.filter(([name]) => name !== 'set-cookie' || stored.setsCookie);
   const headers = freshenedFields(kept, update);
   const policy = context.cachePolicyOf(resolved, { status: stored.status, headers }, response.receivedAt);

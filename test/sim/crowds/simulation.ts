@@ -180,7 +180,10 @@ class Simulation implements Stage {
     const { charters } = pop.running!.operator;
     const charter = charterFor(plot.setup, true);
     if (this.pops.length > 1) charters.consider(signedCharter(charter));
-    else charters.replace(charter);
+    else {
+      pop.credentials = { ...pop.credentials, charter: signedCharter(charter) };
+      charters.replace(charter);
+    }
   }
 
   async #isolate({ index }: SimulatedPop, ms: number): Promise<void> {

@@ -117,6 +117,8 @@ export class SimulatedPop {
   diskFactor = 1;
   /** The fatal error, if the actors have reached their restart limit. */
   failure: PresageError | undefined;
+  /** The files that the next start reads. */
+  credentials: Credentials;
   readonly #options: SimulatedPopOptions;
   #life = new ProcessLife();
   #connections: Connections = new Map();
@@ -129,6 +131,7 @@ export class SimulatedPop {
   constructor(options: SimulatedPopOptions) {
     this.#options = options;
     this.index = options.index;
+    this.credentials = options.credentials;
     this.certificate = options.credentials.own.certificate;
     this.log = new RecentLog(() => options.clock.now, options.logLines);
   }
@@ -148,7 +151,7 @@ export class SimulatedPop {
   }
 
   get identity(): Identity {
-    return identityOf(this.#options.credentials);
+    return identityOf(this.credentials);
   }
 
   /** The clocks, log and metrics of the last start. */
