@@ -4,6 +4,7 @@ import { freshen } from '../cache/freshen.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { Source } from '../cache/source.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
+import { isRevalidable } from '../fills/revalidations.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { outlives } from '../semantics/removals.ts';
 import { variantFor } from '../semantics/variants.ts';
@@ -75,5 +76,5 @@ async function freshenByHead(
     await context.deps.index.drop(replica.key16, replica.variant);
     return;
   }
-  await freshen(context, resolved, stored, fetched);
+  if (isRevalidable(context, stored)) await freshen(context, resolved, stored, fetched);
 }
