@@ -99,7 +99,11 @@ function ofReadingAhead(evidence: Evidence, target: Target): Finding | undefined
       const { start, progress, visit, head, read } = exchange;
       const first = head?.status === 200 ? 0 : (read.range?.start ?? 0);
       const taken = progress.findLast(([time]) => time <= end)?.[1] ?? 0;
-      const throughParent = visit.pop === pop ? 0 : PARENT_WINDOW_BYTES + AHEAD_BYTES;
+      // The parent reads ahead of its child, and so does each relay between them.
+      const children = new Set(
+        exchanges.filter((one) => one.visit.pop !== pop && one.start <= end).map((one) => one.visit.pop),
+      );
+      const throughParent = visit.pop === pop ? 0 : children.size * (PARENT_WINDOW_BYTES + AHEAD_BYTES);
       // The proof of a hash holds back one slice.
       const ahead = AHEAD_BYTES + taken / 8 + (target.file.digest ? MIB : 0);
       const reach = first + taken + ahead + IN_FLIGHT_BYTES + throughParent;
