@@ -13,6 +13,7 @@ import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { FACTS, variantFor } from '../semantics/variants.ts';
 import { type Fill, type FillOutcome, type FillRequest, notesFor, type SharedRequest } from './fill.ts';
 import { fillFor, isOwnRequest } from './fill-request.ts';
+import { isOvertaken } from './origin-fetch.ts';
 import { backgroundRequest, detached, fieldsSelecting } from './requests.ts';
 
 // Audits. A signature shows which PoP has fetched a response, but not that the origin has sent it. A Byzantine PoP
@@ -145,8 +146,11 @@ export class Auditor {
   /** Records the result once the fill has ended, and drops a replica that the origin did not confirm or replace. */
   async #conclude(fill: Fill, request: FillRequest, suspect: Replica): Promise<void> {
     const { cluster, index, metrics, log } = this.#context.deps;
+    const { ticket } = fill;
     const [outcome, original] = await Promise.all([fill.outcome, fill.done]);
     if (!original && !provesUncacheable(outcome)) return;
+    // After a write or a purge, the origin may have other bytes under the same validator.
+    if (isOvertaken(this.#context, ticket, suspect.headers)) return;
     const { key16, variant, provenance } = suspect;
     const signer = provenance?.sources.at(-1)?.name ?? '';
     // Do not blame the peer if the origin refuses the audit. It may have served the peer's client at another address.

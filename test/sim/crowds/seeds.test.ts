@@ -23,7 +23,7 @@ const TWISTED_SEEDS = [
   2_000_503, 2_000_506, 2_000_507, 2_000_530, 2_000_576, 2_000_741, 4_100_004, 4_100_062, 4_100_253,
   4_100_401, 4_100_405, 4_100_977, 4_100_983, 4_101_145, 4_101_245, 4_101_273, 4_101_613, 4_101_922,
   4_200_120, 4_200_513, 4_200_768, 4_201_237, 4_201_387, 4_201_602, 4_201_994, 4_400_427, 4_500_044,
-  4_500_077, 4_501_318, 4_501_551, 4_501_880, 4_501_984, 4_600_052, 4_601_441,
+  4_500_077, 4_501_318, 4_501_551, 4_501_880, 4_501_984, 4_600_052, 4_600_646, 4_601_441,
 ];
 
 it('no oracle objects to the pinned seeds, which reach every way of a body and every wait', async () => {
@@ -54,4 +54,11 @@ it('the oracles share no code with the product', () => {
     const imported = readFileSync(join(import.meta.dirname, file), 'utf8').matchAll(/ from '(\.[^']+)'/g);
     for (const [, path = ''] of imported) expect([...own, ...oracles]).toContain(join(file, '..', path));
   }
+});
+
+it('an audit that a write overtakes blames nobody', async () => {
+  const verdicts = [...(await simulate(drawPlot(4_600_646))).counts.keys()].filter((name) =>
+    name.startsWith('audits_total'),
+  );
+  expect(new Set(verdicts.map((name) => name.split(' ').at(-1)))).toEqual(new Set(['same']));
 });

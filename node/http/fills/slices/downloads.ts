@@ -75,10 +75,14 @@ export class Downloads {
     const own = this.ownedBy(request.requester, slice.file);
     const fits = (open: Download): boolean =>
       open.approaches(rangeOfSlice(slice)) && !mayLoop(request, open) && !open.isOutdated();
-    if (own && fits(own)) return own;
-    return this.of(slice.file)
+    const nearest = this.of(slice.file)
       .filter((open) => fits(open) && open.silence.ms <= this.#context.options.collapseTimeoutMs)
-      .sort((a, b) => b.place.next - a.place.next)[0];
+      .sort((a, b) => b.place.next - a.place.next);
+    if (!own || !fits(own)) return nearest[0];
+    // A reader that has passed stored slices may have left its own response behind, and begun a run.
+    const isItsRun = (open: Download): boolean =>
+      open.place.start > own.place.next && this.requestOf(open)?.requester === request.requester;
+    return nearest.find(isItsRun) ?? own;
   }
 
   /** Whether an open or requested response will soon bring a slice. `tried` is one that has not done so. */
