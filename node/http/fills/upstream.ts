@@ -287,7 +287,8 @@ export class Upstream {
 
   #fetch(request: FillRequest, stored: StoredResponse | undefined, fill: Fill): Promise<Fetched> {
     const slice = sliceOf(request.resolved.key);
-    const { deps } = this.#context;
+    const { deps, sliceTurns } = this.#context;
+    const reader = { network: request.requester.network, key: request.resolved.key };
     const conditions = stored && !slice ? revalidationFields(stored.headers) : [];
     // Revalidate directly: it costs the origin no body, and a parent's 304 would leave no trace in the provenance.
     // A PoP that cannot reach the origin asks its parent for the whole response instead.
@@ -298,7 +299,7 @@ export class Upstream {
       const isDirect = conditions.length > 0 && !isCutOff;
       const route = isDirect || request.purpose === 'refresh' ? undefined : fill.route();
       const sent = route
-        ? this.#sendBy(route, request, fields, fill)
+        ? sliceTurns.sendOwn(reader, () => this.#sendBy(route, request, fields, fill))
         : this.#send(request, [...conditions, ...fields], fill);
       // A PoP that trusts its own way does not wait for a parent that is full, so it may have to ask again.
       return route && isCutOff

@@ -109,7 +109,7 @@ export class SliceTurns {
     return this.sendSlice(reader, send);
   }
 
-  /** Sends a request to the origin at once. Repeats it if that refuses it beside the extra responses of its reader. */
+  /** Sends a request at once, directly or through a parent. Repeats it if the origin refuses it beside the extra responses of its reader. */
   sendOwn<Fetched extends Answered>(reader: Reader, send: () => Promise<Fetched>): Promise<Fetched> {
     const ofFile = { network: reader.network, key: fileKeyOf(reader.key) };
     if (this.#competitorsOf(reader).length === 0 && this.#msUntil(this.#atParentUntil, ofFile) <= 0)
