@@ -5,6 +5,7 @@ import type { Resolved } from '../admission/request.ts';
 import { cacheControlOf } from '../semantics/cache-control.ts';
 import { CACHED_FOR_FIELD, withLag } from '../semantics/cached-for.ts';
 import { type Fields, linesOf } from '../semantics/fields.ts';
+import { isRemoved } from '../semantics/removals.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { confirms, freshenedFields, isProvisional } from '../semantics/validators.ts';
 import type { EdgeContext } from './context.ts';
@@ -21,6 +22,17 @@ export type Freshened =
   | { readonly kind: 'personal'; readonly headers: Fields }
   /** Another response has taken its place in the meantime, and its body is still in memory, or is also that one's. */
   | { readonly kind: 'replaced'; readonly headers: Fields };
+
+/**
+ * Whether a 304 or a HEAD could confirm a response. After a rollback, it would leave a file marked as removed. And another origin may
+ * have an older date, or the same ETag, for other content. So may a file whose purge this PoP has missed, whose head must
+ * then not be joined with new slices.
+ */
+export function isRevalidable({ deps: { index, hasSlices } }: EdgeContext, stored: StoredResponse): boolean {
+  const { replica, file, headers } = stored;
+  if (file && index.hasUnsureBytes(replica) && !hasSlices?.(replica, file.size)) return false;
+  return stored.validity(index) !== 'unconfirmed' && !isRemoved(headers) && !index.isSetAside(replica);
+}
 
 /**
  * Updates a stored response from a 304 or a response to HEAD (RFC 9111 §4.3.4). Returns `undefined` if it must be fetched

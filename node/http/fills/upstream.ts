@@ -9,7 +9,7 @@ import { routeOf } from '../../../protocol/sites/routes.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { HedgedPull, ParentRoute, PeerFill, PeerUse } from '../cache/cluster.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { freshen, withStoredBody } from '../cache/freshen.ts';
+import { freshen, isRevalidable, withStoredBody } from '../cache/freshen.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import { during } from '../messages/stopwatch.ts';
 import { foundNoWay } from '../origins/failures.ts';
@@ -30,7 +30,7 @@ import { fetchDirectly, isBeforeMove, isOvertaken, keyed, ticketFor } from './or
 import type { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
 import { likeClientsOf } from './requests.ts';
-import { isRevalidable, withProof } from './revalidations.ts';
+import { withProof } from './revalidations.ts';
 import { carriesSession, renewsSession } from './sessions.ts';
 import { IDLE_MS } from './slices/download.ts';
 import { lastOfRun } from './slices/runs.ts';

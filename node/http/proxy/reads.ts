@@ -1,10 +1,9 @@
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { freshen } from '../cache/freshen.ts';
+import { freshen, isRevalidable } from '../cache/freshen.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { Source } from '../cache/source.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
-import { isRevalidable } from '../fills/revalidations.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { outlives } from '../semantics/removals.ts';
 import { variantFor } from '../semantics/variants.ts';
