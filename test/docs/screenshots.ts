@@ -21,11 +21,13 @@ const SIZES = { desktop: { width: 1360, height: 900 }, phone: { width: 390, heig
 const LOAD_MS = 360_000;
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
-/** Speed of the demand clock. An epoch is an hour of demand time, so the story covers more than a day. */
-const SPEED = 600;
+/** Speed of the demand clock. The story covers six hours. */
+const SPEED = 120;
+/** In demand time. With steps of an hour, the chart of a forecast would miss most of a peak of four. */
+const EPOCH_MS = 10 * 60_000;
 const PAST_DAYS = 5;
 /** The hour after the start at which the evening of each region begins. */
-const EVENINGS = [3, 6, 21, 14, 11];
+const EVENINGS = [1, 4, 19, 12, 9];
 /** Programs and viewers of one evening in one region. A daily cycle is learned from 24 requests a day for a file. */
 const PROGRAMS = 20;
 const VIEWERS = 900;
@@ -119,7 +121,7 @@ const cluster = await DemoCluster.prepare(
     pops: POPS,
     originPort,
     time,
-    epochMs: HOUR_MS / SPEED,
+    epochMs: EPOCH_MS / SPEED,
     storageBytes: 64 << 20,
     agree: true,
   },
