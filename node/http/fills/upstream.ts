@@ -3,7 +3,7 @@ import { key16Of } from '../../../protocol/core/ids.ts';
 import { isFailure } from '../../../protocol/core/origin-statuses.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { arrived, type Replica } from '../../../protocol/core/replica.ts';
-import { fileKeyOf, sliceKey, sliceOf } from '../../../protocol/core/slices.ts';
+import { sliceKey, sliceOf } from '../../../protocol/core/slices.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
 import { routeOf } from '../../../protocol/sites/routes.ts';
 import type { Resolved } from '../admission/request.ts';
@@ -351,10 +351,10 @@ export class Upstream {
     fields: Fields,
     fill: Fill,
   ): Promise<Fetched | undefined> {
-    const { demand, clock } = this.#context.deps;
-    const { sliceTurns } = this.#context;
+    const { deps, sliceTurns } = this.#context;
+    const { demand, clock } = deps;
     const { ticket } = fill;
-    const reader = { network: request.requester.network, key: fileKeyOf(request.resolved.key) };
+    const reader = { network: request.requester.network, key: request.resolved.key };
     const [startedAt, requestedAt] = [clock.monotonic(), demand.now()];
     const asking = route.fetch?.({
       ...request,
@@ -376,7 +376,7 @@ export class Upstream {
     request.replication?.responded?.({ status: response.status, firstByteMs });
     return {
       ticket,
-      response: keyed(this.#context.deps.index, request, response, request.stored),
+      response: keyed(deps.index, request, response, request.stored),
       parent,
       requestedAt: Math.min(requestedAt, receivedAt),
       receivedAt,

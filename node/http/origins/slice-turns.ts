@@ -42,6 +42,7 @@ interface Answered {
 }
 
 const nameOf = ({ network, key }: Reader): string => `${network} ${key}`;
+const ofWholeFile = ({ network, key }: Reader): Reader => ({ network, key: fileKeyOf(key) });
 /** A key may be long. */
 const hashOf = memoized((name) => hash('sha256', name));
 
@@ -66,9 +67,9 @@ export class SliceTurns {
     return this.#msUntil(this.#serialUntil, reader) > 0;
   }
 
-  /** Notes that a parent may keep a response open for this long, which nobody here reads any more. */
+  /** Notes that this PoP has given up a parent's response. The parent may keep it open for `ms`. */
   leftAtParent(reader: Reader, ms: number): void {
-    this.#atParentUntil.set(hashOf(nameOf(reader)), this.#clock.monotonic() + ms);
+    this.#atParentUntil.set(hashOf(nameOf(ofWholeFile(reader))), this.#clock.monotonic() + ms);
   }
 
   /** Counts a request as open, until the result is called. */
@@ -111,7 +112,7 @@ export class SliceTurns {
 
   /** Sends a request at once, directly or through a parent. Repeats it if the origin refuses it beside the extra responses of its reader. */
   sendOwn<Fetched extends Answered>(reader: Reader, send: () => Promise<Fetched>): Promise<Fetched> {
-    const ofFile = { network: reader.network, key: fileKeyOf(reader.key) };
+    const ofFile = ofWholeFile(reader);
     if (this.#competitorsOf(reader).length === 0 && this.#msUntil(this.#atParentUntil, ofFile) <= 0)
       return send();
     return send().then(async (fetched) => {
