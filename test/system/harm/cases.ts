@@ -28,8 +28,9 @@ const acrossChange =
   (path: string, wait = pause, second = {}): Case['visit'] =>
   async ({ get, change }) => {
     await get(path);
-    await wait();
+    // Change first, because a PoP may fetch the path by itself during the wait, which begins a new lifetime.
     change();
+    await wait();
     return get(path, second);
   };
 

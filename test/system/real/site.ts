@@ -20,6 +20,8 @@ export interface SiteOptions {
   readonly toml?: string;
   /** Default: the charter's default. With a short epoch, a test sees sooner what the cluster requests on its own. */
   readonly epoch?: string;
+  /** See `startCluster`. */
+  readonly exactSources?: boolean;
   /** Further flags of each PoP. */
   readonly flags?: readonly string[];
   /** Further flags of one PoP. */
@@ -101,11 +103,12 @@ export class Site {
   }
 
   static async start(stage: Stage, options: SiteOptions): Promise<Site> {
-    const { port, roundTripMs = 0, pops = 2, toml = '', epoch, flags = [] } = options;
+    const { port, roundTripMs = 0, pops = 2, toml = '', epoch, flags = [], exactSources = false } = options;
     const origin = await Relay.start(stage, { port, roundTripMs });
     const cluster = await startCluster(stage.folder('cluster'), pops, {
       origin: origin.url,
       site: toml,
+      exactSources,
       charter: (text) => text.replace(/^epoch = .*\nhorizon = .*\n/, epoch ? `epoch = "${epoch}"\n` : ''),
       flags: (pop) => [...flags, ...(options.flagsOf?.(pop) ?? [])],
     });
