@@ -137,7 +137,7 @@ function packDeb(program: string, root: string, architecture: string, file: stri
     Architecture: DEBIAN_NAMES[architecture],
     Maintainer: maintainer,
     'Installed-Size': Number.parseInt(run('du', '-sk', root), 10),
-    Depends: 'libc6 (>= 2.33), libstdc++6, libgcc-s1, passwd',
+    Depends: 'libc6 (>= 2.33), libstdc++6, libgcc-s1, libatomic1, passwd',
     Section: 'web',
     Priority: 'optional',
     Description: `self-hosted CDN that replicates files before the first request\n${`${description}.`.replace(/(.{1,78})(?: |$)/g, ' $1\n').trimEnd()}`,

@@ -11,14 +11,15 @@ const REBOOT = 133;
 
 /** Returns a minimal Debian 12 with systemd and sudo, and without Node. It is kept for the next run. */
 export async function debianRoot(): Promise<string> {
-  const root = join(ROOT, 'node_modules/.cache/debian');
+  const root = join(ROOT, 'node_modules/.cache/bookworm');
   if (existsSync(root)) return root;
   const draft = `${root}.new`;
   rmSync(draft, { recursive: true, force: true });
   mkdirSync(draft, { recursive: true });
   await execute('debootstrap', [
     '--variant=minbase',
-    '--include=systemd-sysv,dbus,sudo,curl',
+    // The machines have no mirror from which apt could take the package's dependencies.
+    '--include=systemd-sysv,dbus,sudo,curl,libatomic1',
     'bookworm',
     draft,
   ]);

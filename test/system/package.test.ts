@@ -119,6 +119,25 @@ describe.runIf(installed('dpkg-deb'))('The unpacked package', () => {
     expectNotice('GeoNames', 'the centers of population');
   });
 
+  it('depends on every library that its binaries load', async () => {
+    const words = async (script: string, ...args: string[]) =>
+      (await execute('sh', ['-c', script, 'sh', ...args])).stdout.split(/[\s,]+/).filter(Boolean);
+    const binaries = globSync(['presage/libexec/node', 'presage/**/*.node'], { cwd: directory }).map((one) =>
+      at(one),
+    );
+    const needed = await words(
+      `readelf -d "$@" | sed -n 's/.*NEEDED.*\\[\\(.*\\)]/\\1/p' | sort -u`,
+      ...binaries,
+    );
+    const deb = at(readdirSync(directory).find((name) => name.endsWith('.deb'))!);
+    const provided = await words(
+      `dpkg --listfiles $(dpkg-deb --field "$1" Depends | sed 's/([^)]*)//g; s/,//g')`,
+      deb,
+    );
+    expect(needed).toContain('libc.so.6');
+    expect(provided.map((path) => basename(path))).toEqual(expect.arrayContaining(needed));
+  });
+
   it('has checksums that match', async () => {
     expect((await execute('sha256sum', ['--check', 'SHA256SUMS'], { cwd: directory })).stdout).toMatch(
       /tar\.gz: OK.*deb: OK/s,
