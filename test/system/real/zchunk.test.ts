@@ -74,7 +74,10 @@ describe.runIf(installed('nginx', 'rpmbuild', 'createrepo_c', 'zckdl'))('A zchun
     const { first, second, elsewhere } = await site.runs('zckdl', () => download(path, earlier), way);
     const fetched = first.listing.split('\n');
     expect(new Set(fetched).size, first.listing).toBe(fetched.length);
-    expect([second.listing, elsewhere.listing]).toEqual(['', '']);
+    // The head is confirmed for other addresses before its replica, and by a PoP that has only a part of the file.
+    const later = (await site.fetches()).filter(({ target }) => target === path).slice(first.origin);
+    expect([[], [304], [304, 304]]).toContainEqual(later.map(({ response }) => response?.status));
+    expect(second.origin + elsewhere.origin).toBeLessThanOrEqual(later.length);
     expect(second.hits).toBe(second.clients);
   });
 
