@@ -37,7 +37,10 @@ export const HEALTHY = {
   'A/B test on one page': split(0.5, '/post-0/'),
   'A/B test on all pages': split(0.5),
   'A/B test with 10 % B': split(0.1),
-  'A/B test in the browser': { ...split(0), equip: withCookie('ab', 1, (luck) => (luck < 0.5 ? 'a' : 'b')) },
+  'A/B test in the browser': {
+    ...split(0),
+    equip: withCookie('_ga_ab', 1, (luck) => (luck < 0.5 ? 'a' : 'b')),
+  },
   '5 % errors': {
     application: ({ path }, { random }) =>
       random() < 0.05
