@@ -6,6 +6,8 @@ interface ReadingSocket extends Socket {
 
 /** The sockets whose reads can be held back. Each thread has its own, and keeps none unless its memory is measured. */
 const sockets = new Set<ReadingSocket>();
+/** Set during a hold. */
+let held: Set<ReadingSocket> | undefined;
 let meter: ((bytes: number) => void) | undefined;
 
 /** Sets the function that learns the length of each read. Readers would report it too late, because streams read ahead. */
@@ -13,7 +15,17 @@ export function meterReads(count: (bytes: number) => void): void {
   meter = count;
 }
 
-export const countRead = (bytes: number): void => meter?.(bytes);
+/** Call it after each read. A socket that has been opened or resumed during a hold stops here. */
+export function countRead(socket: Socket, bytes: number): void {
+  meter?.(bytes);
+  hold(socket);
+}
+
+function hold(socket: ReadingSocket): void {
+  if (!held || !socket._handle?.reading) return;
+  socket._handle.readStop?.();
+  held.add(socket);
+}
 
 /** Lets `holdReads` stop a socket, until that closes or the result is called. */
 export function trackReads(socket: Socket): () => void {
@@ -27,9 +39,11 @@ export function trackReads(socket: Socket): () => void {
  * depends on the owner of a socket, nor resumes one that its owner has paused.
  */
 export function holdReads(): () => void {
-  const held = [...sockets].filter(({ _handle }) => _handle?.reading);
-  for (const { _handle } of held) _handle?.readStop?.();
+  const stopped = new Set<ReadingSocket>();
+  held = stopped;
+  for (const socket of sockets) hold(socket);
   return () => {
-    for (const { _handle } of held) if (_handle?.reading) _handle.readStart?.();
+    held = undefined;
+    for (const { _handle } of stopped) if (_handle?.reading) _handle.readStart?.();
   };
 }

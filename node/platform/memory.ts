@@ -39,6 +39,8 @@ const GROWTH_SHARE = 0.02;
 const RETRY_MS = 10_000;
 /** Time in which a closed connection ends its requests, and these close their connections to origins, real ms. */
 const CLOSING_MS = 20;
+/** Pause after each `SAMPLE_BYTES` of a thread that has nothing to cut while memory is critical, real ms. */
+const WAITING_MS = (1_000 * SAMPLE_BYTES) / DOWNLOAD_RATE.least;
 
 /** By how much memory is beyond each level. Zero or less if it has not reached that one. */
 export interface Lack {
@@ -156,7 +158,11 @@ export class MemoryMonitor implements Memory {
     this.#unmeasuredBytes += bytes;
     if (this.#unmeasuredBytes < SAMPLE_BYTES) return;
     this.#measure();
-    if (this.isExhausted) this.#shed();
+    if (!this.isExhausted) return;
+    this.#shed();
+    // The main thread reads responses for the HTTP threads, so it may have nothing to cut. It must wait for their cuts.
+    if (this.#lack.criticalBytes > 0 && !this.#resumeReads)
+      this.#holdReads(WAITING_MS, () => this.#collectIfDue(this.#measure()));
   }
 
   onShort(shed: (lack: Lack) => boolean): void {
@@ -174,7 +180,7 @@ export class MemoryMonitor implements Memory {
     this.#trimIfDue(this.#clock.monotonic(), resident);
     // Free what nothing uses first, so that no client waits or loses its connection for that.
     if (this.spareBytes <= 0) this.#process.freeIdle();
-    this.#collectIfDue(resident);
+    if (!this.#resumeReads) this.#collectIfDue(resident);
     if (this.spareBytes <= 0) this.#shed();
   }
 
@@ -187,10 +193,16 @@ export class MemoryMonitor implements Memory {
     if (this.#resumeReads) return;
     const hasClosed = this.#sheds.map((shed) => shed(this.#lack)).includes(true);
     if (!hasClosed || this.#lack.criticalBytes <= 0) return;
-    this.#resumeReads = this.#process.holdReads();
-    this.#clock.after(CLOSING_MS, () => {
+    this.#holdReads(CLOSING_MS, () => {
       this.#collect();
       this.#process.trim();
+    });
+  }
+
+  #holdReads(ms: number, free: () => void): void {
+    this.#resumeReads = this.#process.holdReads();
+    this.#clock.after(ms, () => {
+      free();
       this.#resumeReads?.();
       this.#resumeReads = undefined;
     });
@@ -202,7 +214,7 @@ export class MemoryMonitor implements Memory {
     const hasGrown = resident > last.resident + GROWTH_SHARE * this.limit.max;
     const isShort = this.spareBytes <= 0 || this.#hasShed;
     const isDue = this.#clock.monotonic() >= nextAt + (hasGrown ? 0 : RETRY_MS);
-    if (isShort && isDue && !this.#resumeReads) this.#collect();
+    if (isShort && isDue) this.#collect();
   }
 
   /** V8 does not know the limit, and would keep garbage for much longer. */

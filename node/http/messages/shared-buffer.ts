@@ -36,7 +36,7 @@ export function readIntoSharedBuffer(
   Reflect.set(socket, BUFFER, LONG_BUFFER);
   Reflect.set(socket, CALLBACK, (length: number) => {
     received(LONG_BUFFER, length);
-    countRead(length);
+    countRead(socket, length);
   });
   socket._handle.useUserBuffer(SHARED_BUFFER);
   const forget = trackReads(socket);

@@ -151,10 +151,10 @@ describe('When memory runs short', () => {
 
   it.each([
     { residentMiB: 490, closes: true, expected: ['cut', 'hold', 'collect', 'resume'] },
-    { residentMiB: 490, closes: false, expected: ['cut', 'cut'] },
+    { residentMiB: 490, closes: false, expected: ['cut', 'hold'] },
     { residentMiB: 450, closes: true, expected: ['cut', 'cut'] },
   ])(
-    'reads stop only for a critical cut, until its memory is free: $residentMiB MiB, $closes',
+    'reads stop only while it is critical, and after a cut until that memory is free: $residentMiB MiB, $closes',
     async ({ residentMiB, closes, expected }) => {
       const { clock, calls, process, memory } = monitored();
       memory.onShort(() => calls.push('cut') > 0 && closes);
@@ -165,6 +165,14 @@ describe('When memory runs short', () => {
       expect(calls).toEqual(expected);
     },
   );
+
+  it('a thread with nothing to cut reads on after a pause', async () => {
+    const { clock, calls, process, memory } = monitored();
+    process.resident = 490 * MIB;
+    memory.took(2 * MIB);
+    await clock.advance(500);
+    expect(calls).toEqual(['hold', 'collect', 'resume']);
+  });
 
   it('a page does not pay the debt of others once it is no longer exhausted', async () => {
     const { process, memory } = monitored();
