@@ -1,5 +1,5 @@
 import type { LoopLag } from '../../node/platform/loop-lag.ts';
-import type { Lack, Memory } from '../../node/platform/memory.ts';
+import type { Lack, Memory, ProcessMemory } from '../../node/platform/memory.ts';
 import { OpenFiles } from '../../node/platform/open-files.ts';
 import { CountingMetrics } from './step-clock.ts';
 
@@ -37,6 +37,16 @@ export class SetMemory implements Memory {
     this.#sheds.push(shed);
   }
 }
+
+/** A process of this size, whose sockets go on reading. The real ones would stay held under a clock that stands still. */
+export const processOf = (resident: number): ProcessMemory => ({
+  machineBytes: () => GIB,
+  measure: () => ({ resident, heap: 0, heapMax: Number.POSITIVE_INFINITY }),
+  freeIdle: () => undefined,
+  collectGarbage: () => undefined,
+  trim: () => undefined,
+  holdReads: () => () => undefined,
+});
 
 /** An event loop that is never behind. */
 export const NO_LAG: LoopLag = { watch: () => () => undefined, lagMs: () => 0 };

@@ -14,7 +14,7 @@ import { OpenFiles } from '../../../node/platform/open-files.ts';
 import { key16Of, type RegionId, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { listenOn } from '../../support/listen.ts';
-import { SetMemory } from '../../support/memory.ts';
+import { processOf, SetMemory } from '../../support/memory.ts';
 import { elapse } from '../../support/real-time.ts';
 import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
 import { hasLoopbackNetwork } from '../../support/system.ts';
@@ -365,7 +365,7 @@ describe.runIf(hasLoopbackNetwork())('Memory', () => {
 
   it('pauses a large download while memory is exhausted', async () => {
     const world = { clock: new StepClock(), metrics: new CountingMetrics() };
-    const memory = new MemoryMonitor(MIB, world);
+    const memory = new MemoryMonitor(MIB, world, processOf(100 * MIB));
     memory.close();
     await begin({ deps: { memory } });
     origin.handler = (_request, response) => void response.end(Buffer.alloc(2 * MIB));
@@ -378,7 +378,7 @@ describe.runIf(hasLoopbackNetwork())('Memory', () => {
 
   it('passes a piece on before its download pauses for memory', async () => {
     const clock = new StepClock();
-    const memory = new MemoryMonitor(MIB, { clock, metrics: new CountingMetrics() });
+    const memory = new MemoryMonitor(MIB, { clock, metrics: new CountingMetrics() }, processOf(100 * MIB));
     memory.close();
     await begin({
       deps: { memory: Object.assign(new SetMemory(), { received: memory.received.bind(memory) }) },

@@ -5,7 +5,7 @@ import { Backlog } from '../../../node/http/fills/backlog.ts';
 import { type Memory, MemoryMonitor } from '../../../node/platform/memory.ts';
 import { pooled, recycle } from '../../../node/platform/piece-pool.ts';
 import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
-import { ampleMachine, SetMemory } from '../../support/memory.ts';
+import { ampleMachine, processOf, SetMemory } from '../../support/memory.ts';
 import { CountingMetrics, StepClock, settled } from '../../support/step-clock.ts';
 
 const MIB = 1024 * 1024;
@@ -110,7 +110,7 @@ describe('When memory runs short', () => {
     { level: 'ample', total: undefined, pauses: false },
     { level: 'exhausted', total: MIB, pauses: true },
   ])('a picture waits behind downloads only if it is exhausted: $level', ({ total, pauses }) => {
-    const memory = new MemoryMonitor(total, { ...world, clock: new StepClock() });
+    const memory = new MemoryMonitor(total, { ...world, clock: new StepClock() }, processOf(100 * MIB));
     const quotas = new Quotas(QUOTAS, { ...world, memory });
     const received = (network: number, bytes: number) =>
       quotas.admit(clientOf(network, true)).received(bytes);
@@ -134,10 +134,8 @@ describe('When memory runs short', () => {
       512 * MIB,
       { ...world, clock },
       {
-        machineBytes: () => 0,
-        measure: () => ({ ...process, heap: 0, heapMax: Number.POSITIVE_INFINITY }),
-        freeIdle: () => undefined,
-        trim: () => undefined,
+        ...processOf(0),
+        measure: () => processOf(process.resident).measure(),
         collectGarbage: note('collect'),
         holdReads() {
           calls.push('hold');
