@@ -92,7 +92,8 @@ describe.runIf(canRace())('Misses across real distances', () => {
 
   it('collapse at a near parent only for a new file that may be large', () => {
     expect(presage.fetches.filter(({ path }) => path === FILM)).toHaveLength(1);
-    expect(presage.calls.shield).toBe(VIRAL.length - 1);
+    // Each child asks once, and then offers its body link.
+    expect(presage.calls.shield).toBe(VIRAL.length - 1 + BODY_LINKS);
   });
 
   it('find their connections open', () => {
