@@ -191,13 +191,15 @@ describe.runIf(IS_LONG)('Many purges', () => {
     await restart(FAR);
     for (let round = 0; round < 17; round += 1) await purgeUrls(1_024).then(() => cluster.wait(1_000));
     expect(cluster.running(FAR).store.notices.ledger.size).toBeLessThan(2_100);
+    // A PoP that has started without its peers would revalidate.
+    for (const pop of [NEAR, NEIGHBOR]) await cluster.add(pop, 20_000);
     expect(await read(FAR, '/other')).toBe(1);
   });
 
-  it('stay notices while the release of a member is unknown', async () => {
+  it('go into a batch before a member has first started, which then gets it', async () => {
     await start({ running: 2 });
     await purgeUrls(2_200);
-    expect(cluster.running(FAR).store.purges.batched).toBe(0);
+    expect(cluster.running(FAR).store.purges.batched).toBe(BATCH_PURGES);
     await cluster.add(NEIGHBOR, 20_000);
     for (const pop of POPS) expect(cluster.running(pop).store.purges.batched).toBe(BATCH_PURGES);
   });
