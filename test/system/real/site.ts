@@ -176,7 +176,8 @@ export class Site {
 
   /**
    * Counts the requests that `work` causes, including those that the PoPs send on their own soon afterwards. The checks
-   * of watched indexes follow a schedule, so they do not count. Nor do `repeats`.
+   * of watched indexes follow a schedule, so they do not count. Nor do `repeats`, or the one 304 with which the origin
+   * confirms a preset's file for other addresses, whenever an epoch first replicates it.
    */
   async count(work: () => Promise<unknown>): Promise<Run> {
     const sent = () => this.#visitors.reduce((sum, { requests }) => sum + requests.length, 0);
@@ -194,8 +195,11 @@ export class Site {
       await elapse(QUIET_MS, 'silence');
       return this.origin.requests.slice(before).every(isCheck);
     });
+    const confirmations = this.origin.requests.filter((one) => isMarked(one) && one.response?.status === 304);
+    const isFirstConfirmation = (one: Relayed) =>
+      confirmations.find(({ target }) => target === one.target) === one;
     const lines = (await this.fetches({ requests, repeats }))
-      .filter((request) => !isCheck(request))
+      .filter((request) => !isCheck(request) && !isFirstConfirmation(request))
       .map(({ method, target, headers }) => [method, target, headers.range, headers['user-agent']].join(' '));
     return {
       clients: sent() - clients,

@@ -72,12 +72,16 @@ describe.runIf(installed('nginx', 'rpmbuild', 'createrepo_c', 'zckdl'))('A zchun
     const earlier = await download(await publish('cold', 1));
     const path = await publish('cold', 2);
     const { first, second, elsewhere } = await site.runs('zckdl', () => download(path, earlier), way);
-    const fetched = first.listing.split('\n');
-    expect(new Set(fetched).size, first.listing).toBe(fetched.length);
-    // The head is confirmed for other addresses before its replica, and by a PoP that has only a part of the file.
-    const later = (await site.fetches()).filter(({ target }) => target === path).slice(first.origin);
-    expect([[], [304], [304, 304]]).toContainEqual(later.map(({ response }) => response?.status));
-    expect(second.origin + elsewhere.origin).toBeLessThanOrEqual(later.length);
+    // A PoP that has only a part of the file confirms its head after 10 s.
+    const head = `GET ${path} bytes=0-32767 `;
+    const rest = first.listing.split('\n').filter((line) => line !== head);
+    expect(new Set(rest).size, first.listing).toBe(rest.length);
+    expect(second.listing).toBe('');
+    expect(['', head]).toContain(elsewhere.listing);
+    const heads = (await site.fetches()).filter(
+      (one) => one.target === path && one.headers.range === 'bytes=0-32767',
+    );
+    expect(heads.map(({ response }) => response?.status).filter((status) => status !== 304)).toEqual([206]);
     expect(second.hits).toBe(second.clients);
   });
 
