@@ -2,6 +2,7 @@ import { createCipheriv } from 'node:crypto';
 import { pipeline } from 'node:stream/promises';
 import { request } from 'undici';
 import { expect, it, onTestFinished } from 'vitest';
+import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { peakMiBOf } from '../../bench/crowds/contenders.ts';
 import { startCluster } from '../../e2e/cluster.ts';
 import { type Daemon, scratch } from '../../e2e/daemon.ts';
@@ -67,9 +68,16 @@ it('preloads 3 GiB to three PoPs while one is killed and restarted, in memory th
   const command = preload(cluster.pops[0]!, [URL, '--wait', '--timeout', '20m']);
   await expect.poll(() => sent, { timeout: 600_000 }).toBeGreaterThan(SIZE / 3);
   await cluster.pops[1]!.stop('SIGKILL');
+  // If that PoP was the parent, the others need again what it had not passed on.
+  const sentBefore = sent;
+  const tags = await Promise.all(
+    [0, 2].map((at) => cluster.pops[at]!.rpc<Result<'tag'>>('tag', { resource: URL })),
+  );
+  const held = MIB * Math.max(...tags.map(({ storedSlices }) => storedSlices ?? 0));
   await cluster.restart(1);
   expect(await command).toMatchObject({ code: 0 });
-  expect(sent / SIZE).toBeLessThan(1.1);
+  expect(held).toBeGreaterThan(0);
+  expect((held + sent - sentBefore) / SIZE).toBeLessThan(1.1);
 
   await origin.close();
   for (const pop of cluster.pops) {
