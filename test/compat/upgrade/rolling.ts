@@ -23,18 +23,21 @@ export async function rollingUpgrade(
   await cluster.found(old);
   await cluster.start(Array(count).fill(old));
   const { pops } = cluster;
-  const isHit = async (pop: Pop, path: string) => {
+  /** Returns a description of the response, unless it is a hit with the stored body. */
+  const missOf = async (pop: Pop, path: string): Promise<string[]> => {
     const { headers, text } = await cluster.get(pop, path);
-    return (
-      text === bodyOf(path, 1) &&
-      /; hit/.test(headers['cache-status'] ?? '') &&
-      !/storing/.test(headers['cache-status']!)
-    );
+    const status = headers['cache-status'] ?? '';
+    const isHit = text === bodyOf(path, 1) && /; hit/.test(status) && !/storing/.test(status);
+    return isHit ? [] : [`${path}: ${text.length} characters, ${status}`];
   };
   await decideTogether(pops);
   report.step(`${count} PoPs of the old release decide together`);
   await Promise.all(
-    pops.flatMap((pop) => keptAt(pop).map((path) => until(`${path} is stored`, () => isHit(pop, path)))),
+    pops.flatMap((pop) =>
+      keptAt(pop).map((path) =>
+        until(`${path} is stored`, async () => (await missOf(pop, path)).length === 0),
+      ),
+    ),
   );
   report.step('each has stored its files');
 
@@ -61,7 +64,11 @@ export async function rollingUpgrade(
       load.stopping.delete(pop);
       await until(`${pop.name} is ready`, async () => (await statusOf(pop)).ready);
       load.require(pop, missed);
-      for (const path of keptAt(pop)) if (!(await isHit(pop, path))) lost.push(path);
+      // A PoP whose peers are late becomes ready without them, and revalidates meanwhile.
+      await until(`${pop.name} has the purges of its peers`, async () =>
+        (await statusOf(pop)).problems.every(({ code }) => code !== 'PURGES_UNRECONCILED'),
+      );
+      for (const path of keptAt(pop)) lost.push(...(await missOf(pop, path)));
       await decideTogether(pops);
       load.away.delete(pop);
       report.step(`${pop.name} runs ${(await statusOf(pop)).version}, and all decide the same`);
