@@ -104,7 +104,8 @@ export function releaseParts(seed: number): Part[] {
     {
       name: 'heavy',
       about: '100 kills of the store, fifteen PoPs, and spot checks',
-      command: long(['test/']),
+      // Fifteen PoPs in one process miss the deadlines of their handshakes unless it has a core.
+      command: long(['test/'], '--maxWorkers=1 '),
     },
   ];
 }
