@@ -1,4 +1,5 @@
-import { closeSync, openSync } from 'node:fs';
+import { closeSync, openSync, statSync } from 'node:fs';
+import { attempt } from '../../protocol/core/attempt.ts';
 import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 import { openFilesLimit } from '../config/files-limit.ts';
 
@@ -26,23 +27,26 @@ export const QUIET_MS = 2_000;
 export interface Descriptors {
   /** Returns `undefined` if there is no known limit. */
   limit(): number | undefined;
-  /** Returns how many are in use below the first free one, or infinity if none is free. */
+  /** Returns how many are in use, or infinity if none is free. */
   used(): number;
 }
 
 const OWN_DESCRIPTORS: Descriptors = {
   limit: openFilesLimit,
-  // The system gives out the lowest free number, so one file shows it.
-  used() {
-    try {
-      const lowest = openSync('/dev/null', 'r');
-      closeSync(lowest);
-      return lowest;
-    } catch (error) {
-      return /^E[MN]FILE$/.test(String((error as NodeJS.ErrnoException).code)) ? Number.POSITIVE_INFINITY : 0;
-    }
-  },
+  // Since Linux 6.2, the size of this directory is their number. Listing it would take milliseconds.
+  used: () => attempt(() => statSync('/proc/self/fd').size) || lowestFree(),
 };
+
+/** Returns the number that the next file would get. It is less than their count once an early file has closed. */
+function lowestFree(): number {
+  try {
+    const lowest = openSync('/dev/null', 'r');
+    closeSync(lowest);
+    return lowest;
+  } catch (error) {
+    return /^E[MN]FILE$/.test(String((error as NodeJS.ErrnoException).code)) ? Number.POSITIVE_INFINITY : 0;
+  }
+}
 
 /** Keeps a reserve of descriptors for the store, the peers and short requests. */
 export class OpenFiles {
@@ -63,9 +67,13 @@ export class OpenFiles {
 
   /** Returns the most important use for which only the reserve is left, if any. */
   shortage(): Use | undefined {
-    const { limit = Number.POSITIVE_INFINITY } = this;
     const used = this.#descriptors.used();
-    return USES.find((use) => used >= limit - RESERVES[use] * this.#reserve);
+    return USES.find((use) => used >= this.#maxFor(use));
+  }
+
+  /** Returns how many files must close to end the shortage for a use. */
+  excess(use: Use): number {
+    return Math.min(this.#descriptors.used(), this.limit ?? 0) - this.#maxFor(use) + 1;
   }
 
   /** Whether only the reserve is left for a use. Counts that as a rejection. */
@@ -74,6 +82,10 @@ export class OpenFiles {
     const isLacking = shortage === use || shortage === 'usual';
     if (isLacking) this.#metrics.count('limit_rejected_total', { limit: 'process.files' });
     return isLacking;
+  }
+
+  #maxFor(use: Use): number {
+    return (this.limit ?? Number.POSITIVE_INFINITY) - RESERVES[use] * this.#reserve;
   }
 }
 

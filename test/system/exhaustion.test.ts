@@ -74,7 +74,8 @@ async function subscribe(pop: Daemon, count: number): Promise<void> {
     const socket = connect({ host: '127.0.0.1', port, localAddress: `127.1.${number}.1` });
     onTestFinished(() => void socket.destroy());
     socket.write(`GET /events/other${number} HTTP/1.1\r\nHost: a\r\n\r\n`);
-    expect(String(await once(socket, 'data')), pop.log()).toContain('HTTP/1.1 200');
+    const [head] = await Promise.race([once(socket, 'data'), once(socket, 'close')]);
+    expect(String(head), pop.log()).toContain('HTTP/1.1 200');
   }
 }
 
@@ -130,7 +131,7 @@ describe.runIf(hasLoopbackNetwork()).each([
     await expect.poll(() => rejected(pop, 'process.files')).toBeGreaterThan(0);
     await visit(pop, 'page');
     await subscribe(pop, 10);
-    expect(pop.log()).not.toContain('EMFILE');
+    expect(pop.log().match(/.*EMFILE.*/)?.[0]).toBeUndefined();
   });
 
   it('opens streams for others when the idle connections of one network make files short', async () => {

@@ -48,15 +48,15 @@ const deps = {
 };
 
 describe('Connections', () => {
-  it('closes two idle ones of a large network for each newcomer while streams lack files', async () => {
+  it('closes idle ones of a large network until the stream of a newcomer fits', async () => {
     const clock = new StepClock();
-    const files = new OpenFiles(deps.metrics, { limit: () => 2_048, used: () => 1_280 });
+    const files = new OpenFiles(deps.metrics, { limit: () => 2_048, used: () => 1_025 });
     const connections = new Connections(16_384, { ...deps, clock, files });
     const large = open(connections, ['10.0.1.1!', ...Array(299).fill('10.0.1.1')]);
     open(connections, ['10.0.2.1']);
     await clock.advance(2_000);
     open(connections, ['10.0.1.1', '10.0.3.1']);
-    expect(large.flatMap(({ destroyed }, at) => (destroyed ? [at] : []))).toEqual([1, 2]);
+    expect(large.flatMap(({ destroyed }, at) => (destroyed ? [at] : []))).toEqual([1, 2, 3, 4]);
   });
 
   it.each(['10.9.9.9!', '192.0.2.1!'])('lets %s use all connections', (address) => {
