@@ -112,8 +112,8 @@ export class MemoryMonitor implements Memory {
   readonly #sheds: ((lack: Lack) => boolean)[] = [];
   /** Set while this thread reads nothing. */
   #resumeReads: (() => void) | undefined;
-  /** Each continues a response when memory is no longer exhausted. */
-  readonly #pausedStarts = new Set<() => void>();
+  /** The functions that continue a response when memory is no longer exhausted, and the bytes of its piece. */
+  readonly #pausedStarts = new Map<() => void, number>();
   #cancel: (() => void) | undefined;
 
   /** Without `totalBytes`, the limit is the memory of the container or the machine. */
@@ -146,7 +146,7 @@ export class MemoryMonitor implements Memory {
     this.#rate.spend(now, bytes);
     const { promise, resolve } = Promise.withResolvers<void>();
     // End the pause of a start early. The debt may be that of a thousand responses whose connections are then cut.
-    if (isStart) this.#pausedStarts.add(resolve);
+    if (isStart) this.#pausedStarts.set(resolve, bytes);
     this.#clock.after(this.#rate.delayMs(now), () => {
       this.#pausedStarts.delete(resolve);
       resolve();
@@ -249,15 +249,23 @@ export class MemoryMonitor implements Memory {
     this.#unmeasuredBytes = 0;
     this.#lack = { exhaustedBytes: -below(LEFT_SHARE.exhausted), criticalBytes: -below(LEFT_SHARE.critical) };
     this.isExhausted = this.#lack.exhaustedBytes >= 0;
-    if (!this.isExhausted) {
-      for (const resume of this.#pausedStarts) resume();
-      this.#pausedStarts.clear();
-    }
+    if (!this.isExhausted) this.#resumeStarts();
     this.spareBytes = below(1);
     const spare = Math.max(0, this.spareBytes);
     const perSecond = Math.max(DOWNLOAD_RATE.least, DOWNLOAD_RATE.perSpareByte * spare);
     this.#rate.setRate({ perSecond, burst: spare / 8 }, this.#clock.monotonic());
     return resident;
+  }
+
+  /** A resumed response may copy its piece at once, so no more go than fit below the critical level. */
+  #resumeStarts(): void {
+    let room = -this.#lack.criticalBytes;
+    for (const [resume, bytes] of this.#pausedStarts) {
+      room -= bytes;
+      if (room < 0) return;
+      this.#pausedStarts.delete(resume);
+      resume();
+    }
   }
 }
 

@@ -219,15 +219,16 @@ export class Quotas {
       received: (bytes, isShared) => {
         receivedBytes += bytes;
         const isLarge = receivedBytes > SMALL_BYTES;
-        const pause = isLarge ? this.#deps.memory.received(bytes, receivedBytes <= CHUNK_BYTES) : undefined;
-        during(stopwatch, 'memory', pause);
-        if (isExempt) return pause;
+        const isStart = receivedBytes <= CHUNK_BYTES;
+        const pause = () => during(stopwatch, 'memory', this.#deps.memory.received(bytes, isStart));
+        if (isExempt) return isLarge ? pause() : undefined;
         const delay = isShared ? undefined : this.#spend(network, 'bandwidth', bytes, waiter);
         if (!isLarge) return delay;
         const take = () => this.#turns.take(bytes);
         const spare = () => (receivedBytes > START_BYTES ? this.#spareTurns?.wait(bytes) : undefined);
         const turn = () => during(stopwatch, 'processor', spare()?.then(take) ?? take());
-        return pause || delay ? Promise.all([pause, delay]).then(turn) : turn();
+        // Check memory last, because it may run out while thousands of pieces wait for their turn.
+        return (delay?.then(turn) ?? turn())?.then(pause) ?? pause();
       },
       becomeStream: () => {
         const streams = streamsOf(network);

@@ -186,6 +186,36 @@ describe('When memory runs short', () => {
     expect(resumed).toEqual(['page']);
   });
 
+  it('no more paused pages continue than fit below the critical level', async () => {
+    const { process, memory } = monitored();
+    let resumed = 0;
+    process.resident = 450 * MIB;
+    void memory.received(200 * MIB, false);
+    for (let page = 0; page < 100; page++) void memory.received(MIB, true)?.then(() => resumed++);
+    process.resident = 440 * MIB;
+    for (const expected of [37, 74, 100]) {
+      memory.took(2 * MIB);
+      await settled();
+      expect(resumed).toBe(expected);
+    }
+  });
+
+  it('a piece pauses if it has run out during the wait for a turn', async () => {
+    const { clock, process, memory } = monitored();
+    const turn = Promise.withResolvers<void>();
+    const quotas = new Quotas(QUOTAS, { ...world, clock, memory, yieldTurn: () => turn.promise });
+    let hasGone = false;
+    void quotas
+      .admit(clientOf(1))
+      .received(70_000)
+      ?.then(() => (hasGone = true));
+    process.resident = 450 * MIB;
+    void memory.received(200 * MIB, false);
+    turn.resolve();
+    await settled();
+    expect(hasGone).toBe(false);
+  });
+
   it('idle buffers are freed while it is short', () => {
     const piece = pooled(MIB);
     recycle(piece);
