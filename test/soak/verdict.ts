@@ -14,8 +14,9 @@ const HEAP = { filling: 2_400, judgedFrom: 3_600 };
 const RATE_FROM = 720;
 /** Maximum growth per hour that counts as flat, as a share of the median. */
 const GROWTH_MAX = 0.1;
-/** Lowest rate of a minute, as a share of the median, after allowing for a slower control. */
+/** Lowest rate of a minute, as a share of the median, after allowing for a slower control and for restarts. */
 const RATE_MIN = 0.7;
+const RESTARTING: readonly Disruption['kind'][] = ['crash', 'drain', 'restart'];
 /** Time in which the PoPs compile their code and fill their empty caches, seconds. Its rate is not judged. */
 const COLD_SECONDS = 120;
 /** Maximum difference between the hit ratios of the four quarters after the warm-up. */
@@ -63,7 +64,7 @@ export function judge(run: Run): Verdict {
     ...correctness(run),
     ...operation(run),
     flatHeap(filled, Math.round(run.seconds) >= HEAP.judgedFrom),
-    steadyRate(run.samples, Math.round(run.seconds) >= RATE_FROM),
+    steadyRate(run, Math.round(run.seconds) >= RATE_FROM),
     steadyHitRatio(isLong ? warm : run.samples, isLong),
   ];
   const hasFailed = checks.some(({ result }) => result === 'failed');
@@ -151,8 +152,9 @@ function flatHeap(samples: readonly Sample[], isLong: boolean): Check {
 /**
  * Judges the minute that starts with each sample, also during disruptions. A minute may be slower by as much as the
  * control was. A faster control raises no demand, because it gets the processor time that a stopped PoP leaves.
+ * A PoP that restarts uses its part of the cores without serving, which the control cannot show. That part is not demanded.
  */
-function steadyRate(all: readonly Sample[], isLong: boolean): Check {
+function steadyRate({ samples: all, disruptions }: Run, isLong: boolean): Check {
   const samples = all.filter(({ at, seconds }) => at - seconds >= COLD_SECONDS);
   const minutes = samples.flatMap(({ at, seconds }, first) => {
     const last = samples.findIndex((sample) => sample.at >= at - seconds + 60);
@@ -160,23 +162,37 @@ function steadyRate(all: readonly Sample[], isLong: boolean): Check {
     const minute = samples.slice(first, last + 1);
     const rate = sum(minute, 'responses') / sum(minute, 'seconds');
     const control = sum(minute, 'controlResponses') / sum(minute, 'seconds');
-    return [
-      { from: at - seconds, rate, control, isDisrupted: minute.some(({ isDisrupted }) => isDisrupted) },
-    ];
+    const from = at - seconds;
+    const serving = servingShare(disruptions, from, from + sum(minute, 'seconds'));
+    return [{ from, rate, control, serving, isDisrupted: minute.some(({ isDisrupted }) => isDisrupted) }];
   });
   if (!minutes.every(({ control }) => control > 0))
     return check('Rate is steady', false, 'the control has stopped');
   const usual = median(minutes.map(({ rate }) => rate));
   const usualControl = median(minutes.map(({ control }) => control));
   const [worst] = minutes
-    .map((minute) => ({ ...minute, share: minute.rate / usual / Math.min(1, minute.control / usualControl) }))
+    .map((minute) => ({
+      ...minute,
+      share: minute.rate / usual / minute.serving / Math.min(1, minute.control / usualControl),
+    }))
     .sort((a, b) => a.share - b.share);
   if (!worst) return check('Rate is steady', false, 'no samples', isLong);
   const evidence =
     `${worst.share.toFixed(2)} in the worst minute (limit ${RATE_MIN}): the PoPs at ${(worst.rate / usual).toFixed(2)} ` +
     `of ${whole(usual)} per second, the control at ${(worst.control / usualControl).toFixed(2)} of ${whole(usualControl)}, ` +
-    `from second ${whole(worst.from)}${worst.isDisrupted ? ', with a disruption' : ''}`;
+    `${worst.serving.toFixed(2)} of the PoPs serving, from second ${whole(worst.from)}${worst.isDisrupted ? ', with a disruption' : ''}`;
   return check('Rate is steady', worst.share >= RATE_MIN, evidence, isLong);
+}
+
+/** Returns the share of the PoPs that were not restarting, on average between two times. */
+function servingShare(disruptions: readonly Disruption[], start: number, end: number): number {
+  const absent = disruptions
+    .filter(({ kind }) => RESTARTING.includes(kind))
+    .reduce(
+      (seconds, { from, to = end }) => seconds + Math.max(0, Math.min(to, end) - Math.max(from, start)),
+      0,
+    );
+  return 1 - absent / (end - start) / POPS.length;
 }
 
 /** In a short run, the caches are still filling, so the ratio may rise. It must not fall before the responses expire. */

@@ -5,7 +5,7 @@ import { Journal } from '../../soak/journal.ts';
 import { faultOf } from '../../soak/response-check.ts';
 import type { PopSample, Sample } from '../../soak/sampler.ts';
 import { bodyOf } from '../../soak/site.ts';
-import { judge } from '../../soak/verdict.ts';
+import { judge, type Run } from '../../soak/verdict.ts';
 
 describe('Soak test', () => {
   it.each([
@@ -78,6 +78,18 @@ describe('Soak test', () => {
     expect(failedChecks(60, change)).toEqual(failed);
   });
 
+  it.each([
+    { kind: 'restart', responses: 65, failed: [] },
+    { kind: 'restart', responses: 60, failed: ['Rate is steady'] },
+    { kind: 'partition', responses: 65, failed: ['Rate is steady'] },
+  ] as const)(
+    'demands no rate of a PoP while it restarts: $kind, $responses',
+    ({ kind, responses, failed }) => {
+      const change = (minute: number) => (minute === 10 ? { responses, hits: 0.9 * responses } : {});
+      expect(failedChecks(60, change, [{ kind, pop: 1, from: 550, to: 580 }])).toEqual(failed);
+    },
+  );
+
   it.each<[boolean, (minute: number) => number]>([
     [true, (minute) => Math.min(90, 50 + 10 * minute)],
     [true, (minute) => (minute < 10 ? 90 : 70)],
@@ -88,7 +100,11 @@ describe('Soak test', () => {
   });
 });
 
-function failedChecks(minutes: number, change: (minute: number) => Partial<PopSample & Sample>): string[] {
+function failedChecks(
+  minutes: number,
+  change: (minute: number) => Partial<PopSample & Sample>,
+  disruptions: Run['disruptions'] = [],
+): string[] {
   const samples = Array.from({ length: minutes }, (_, minute) => {
     const pop = { heap: 100, resident: 300, stored: 10, height: minute, ...change(minute) };
     const usual = {
@@ -101,7 +117,7 @@ function failedChecks(minutes: number, change: (minute: number) => Partial<PopSa
     };
     return { ...usual, ...change(minute) } as Sample;
   });
-  const run = { seconds: 60 * minutes, isComplete: true, purges: 1, samples, disruptions: [], failures: [] };
+  const run = { seconds: 60 * minutes, isComplete: true, purges: 1, samples, disruptions, failures: [] };
   return judge(run)
     .checks.filter(({ result }) => result !== 'passed')
     .map(({ name }) => name);
