@@ -6,17 +6,14 @@ type Yamux = ReturnType<ReturnType<typeof yamux>>;
 
 /** Unsent bytes above which streams must wait. A connection writes once in each turn of the event loop. */
 const UNSENT_BYTES_MAX = 512 * 1024;
-/** Consumed share of the receive window that triggers a window update. */
-const UPDATE_SHARE = 1 / 8;
 /** Receive window for replies, bytes. With the usual 256 KiB, a large one would wait for updates, a round trip each. */
 export const REPLY_WINDOW_BYTES = 8 << 20;
 
 /**
- * Returns yamux 8.0 with five changes:
+ * Returns yamux 8.0 with four changes:
  * - A failed send aborts the connection. A new stream sends from a microtask, where an error would end the process.
  * - The frames of one event loop turn share a write. A TLS record per frame dominates the cost of small messages.
  * - The TLS records of one turn are decoded together. A body has 64 in each MiB, and each would be an event.
- * - Small data frames share one window update.
  * - A stream that this PoP opens starts with a large receive window.
  */
 export function guardedYamux(init: Parameters<typeof yamux>[0]): () => Yamux {
@@ -28,7 +25,7 @@ export function guardedYamux(init: Parameters<typeof yamux>[0]): () => Yamux {
       const flush = batchWrites(connection);
       batchReads(connection);
       const muxer = createStreamMuxer(connection);
-      batchWindowUpdates(muxer);
+      widenReplyWindows(muxer);
       const close = muxer.close.bind(muxer);
       // The transport closes next, and would lose the last batch.
       muxer.close = (options) => close(options).finally(flush);
@@ -80,34 +77,18 @@ function batchReads(connection: MessageStream): void {
   connection.addEventListener('close', flush);
 }
 
-/** Private members of a yamux stream that control window updates. */
-interface Windowed {
-  state: number;
-  recvWindow: number;
-  readonly recvWindowCapacity: number;
-  sendWindowUpdate(): void;
-}
+/** The private members of yamux that set the receive window of a stream. */
 interface StreamMaker {
-  _newStream(id: number, state: number, direction: string): Windowed;
+  _newStream(id: number, state: number, direction: string): { recvWindow: number };
 }
 const hasNewStream = (muxer: object): muxer is StreamMaker => '_newStream' in muxer;
 
-/** Stream states in which a window update may be delayed. In all others, it carries a flag. */
-const SYN_SENT = 1;
-const ESTABLISHED = 3;
-
-function batchWindowUpdates(muxer: object): void {
+function widenReplyWindows(muxer: object): void {
   if (!hasNewStream(muxer)) throw new Error('unsupported yamux version: `_newStream` is missing');
   const make = muxer._newStream.bind(muxer);
   muxer._newStream = (id, state, direction) => {
     const stream = make(id, state, direction);
     if (direction === 'outbound') stream.recvWindow = REPLY_WINDOW_BYTES;
-    const update = stream.sendWindowUpdate.bind(stream);
-    stream.sendWindowUpdate = () => {
-      const mayWait = stream.state === ESTABLISHED || stream.state === SYN_SENT;
-      if (!mayWait || stream.recvWindow - stream.recvWindowCapacity >= UPDATE_SHARE * stream.recvWindow)
-        update();
-    };
     return stream;
   };
 }
