@@ -15,11 +15,14 @@ const RULED = { rules: [{ name: 'all', lifetime: '1m' }] };
 let open: ServerResponse[];
 /** Time that the edge believes to have passed in addition, ms. */
 let skippedMs: number;
+/** Set while the clock of the edge stands still. */
+let stoppedAt: number | undefined;
 
 async function beginHolding(collapseTimeoutMs: number, head?: OutgoingHttpHeaders): Promise<void> {
   open = [];
   skippedMs = 0;
-  const clock: Clock = { ...realClock, monotonic: () => realClock.monotonic() + skippedMs };
+  stoppedAt = undefined;
+  const clock: Clock = { ...realClock, monotonic: () => (stoppedAt ?? realClock.monotonic()) + skippedMs };
   await begin(
     (_request, response) => {
       open.push(response);
@@ -71,6 +74,8 @@ describe('Collapsed requests', () => {
     await beginHolding(10);
     const responses = crowd('/slow');
     await holds(3);
+    // The wait for the body has the same short interval, which one pause of the process would use up.
+    stoppedAt = realClock.monotonic();
     open.shift()?.writeHead(200, SHARED).end('page');
     expect(await responses).toEqual(['page', 'page', 'page']);
     await expect.poll(() => open.every((response) => response.destroyed)).toBe(true);
