@@ -103,7 +103,11 @@ export class Upstream {
       },
     };
     const slice = sliceOf(request.resolved.key);
-    const use = slice && this.#parts.slicer.downloads.brings(slice, request) ? undefined : peerUseOf(request);
+    // Ask no holder in place of an expired response, because theirs expires with it. Only a parent would fetch another.
+    const skipsHolders = slice
+      ? this.#parts.slicer.downloads.brings(slice, request)
+      : request.purpose === 'client' && request.stored;
+    const use = skipsHolders ? undefined : peerUseOf(request);
     const answer =
       use && cluster?.hasPeers() ? await this.#askPeers(cluster.peers, fill, request, use, hooks) : undefined;
     if (answer === 'uncacheable' && request.isBackground) throw new PresageError('CONTENT_UNCACHEABLE');

@@ -14,8 +14,15 @@ export interface MissedRequest {
   readonly unknownPart: string;
   /** Whether it has lost its cookies, so that only a storable response is of use. */
   readonly isStripped: boolean;
-  /** The stored response that it may revalidate. Last-Modified does not show a change within its second. */
-  readonly stale: { readonly showsEachChange: boolean } | undefined;
+  /** The stored response that it may revalidate. */
+  readonly stale:
+    | {
+        /** Last-Modified does not show a change within its second. */
+        readonly showsEachChange: boolean;
+        /** Whether the request is in effect a miss, although the response has a validator. */
+        readonly isSpent: boolean;
+      }
+    | undefined;
   /** Whether a shared fill has had no response for it. */
   readonly needsOwn: boolean;
   /** Whether it could not be passed on, because this PoP has no way to the origin. */
@@ -70,7 +77,7 @@ export function planMiss(request: MissedRequest, record: UrlRecord, now: number)
 }
 
 function mayAskPeers(request: MissedRequest, record: UrlRecord, now: number): boolean {
-  if (request.needsOwn || request.hasAskedPeers || request.stale) return false;
+  if (request.needsOwn || request.hasAskedPeers || request.stale?.isSpent === false) return false;
   // Skip peers if the URL has just proved uncacheable or growing, because their replicas would be older.
   return (
     !growingSizeOf(record, now) && !isPassed(record, '', now) && !isPassed(record, request.unknownPart, now)

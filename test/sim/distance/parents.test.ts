@@ -325,3 +325,35 @@ describe('A parent', () => {
     expect([cluster.origin.last?.pop, cluster.calls.get('shield')]).toEqual([FAR, undefined]);
   });
 });
+
+describe('An expired response from the second of its last change', () => {
+  const path = `/a/live~${SIZE}`;
+  const MODIFIED = 'Sun, 01 Jan 2023 00:00:00 GMT';
+
+  async function expire(...pops: number[]): Promise<void> {
+    cluster.origin.cacheControl = 'max-age=5';
+    cluster.origin.fields = ['date', 'last-modified'].map((name) => [name, MODIFIED]);
+    await cluster.get(path, ...pops);
+    cluster.origin.fields = [['last-modified', MODIFIED]];
+    await cluster.wait(6_000);
+  }
+
+  it('leaves the origin once more for all PoPs', async () => {
+    await start({ shield: 'home' });
+    await expire(NEAR, FAR, NEIGHBOR);
+    for (const response of await cluster.get(path, NEAR, FAR, NEIGHBOR)) expect(response.isWhole).toBe(true);
+    expect(cluster.origin.bytes).toBe(SIZE);
+  });
+
+  it('is not replaced by an earlier version whose lifetime at the parent is longer', async () => {
+    await start({ shield: 'home' });
+    await cluster.get(path, FAR);
+    await cluster.wait(2_000);
+    cluster.origin.version = 2;
+    cluster.headers = ['cache-control', 'no-cache'];
+    await expire(FAR);
+    cluster.headers = [];
+    expect(await cluster.get(path, FAR)).toMatchObject([{ isWhole: true }]);
+    expect(cluster.calls.get('shield')).toBe(1);
+  });
+});

@@ -12,6 +12,7 @@ import { startEncoder } from './programs/ffmpeg.ts';
 import { startNginx } from './programs/nginx.ts';
 import { Site } from './site.ts';
 import { Stage, writeFiles } from './stage.ts';
+import type { Message } from './tap.ts';
 
 const POPS = [0, 1, 2];
 const PLAYERS = {
@@ -30,6 +31,8 @@ const PLAYERS = {
       dash.initialize(video, source, true);`,
   },
 };
+
+const isFromSecondOfChange = (headers: Message['headers'] = {}) => headers['last-modified'] === headers.date;
 
 describe.runIf(installed('ffmpeg', 'nginx', 'chromium', 'mediamtx'))('A live stream on three PoPs', () => {
   const stage = new Stage();
@@ -86,13 +89,16 @@ describe.runIf(installed('ffmpeg', 'nginx', 'chromium', 'mediamtx'))('A live str
     await parent.stop('SIGKILL');
     await watch(pages);
     await watch(pages);
-    /** The mean number of requests for each URL that matches. */
+    /**
+     * The mean number of requests for each URL that matches. A response from the second of its file's last change counts
+     * as another URL, because no 304 can renew it.
+     */
     return (pattern: RegExp) => {
       const targets = fetches
         .filter(({ target, headers }) => pattern.test(target) && !headers['if-none-match'])
         // A player that has stalled asks for what the origin has dropped, and each client gets its own error.
         .filter((one) => isMarked(one) || (one.response?.status ?? 0) < 400)
-        .map(({ target }) => target);
+        .map(({ target, response }) => [target, isFromSecondOfChange(response?.headers)].join());
       return targets.length / new Set(targets).size;
     };
   }

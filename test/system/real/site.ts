@@ -95,6 +95,7 @@ export class Site {
   readonly cluster: TestCluster;
   readonly #stage: Stage;
   readonly #visitors: Relay[] = [];
+  #networks = 0;
 
   private constructor(stage: Stage, origin: Relay, cluster: TestCluster) {
     this.#stage = stage;
@@ -122,7 +123,7 @@ export class Site {
    * of its own. Quotas apply to it, because only 127.0.0.1 is exempt.
    */
   async visitor(pop = 0): Promise<Relay> {
-    const from = `127.1.${this.#visitors.length + 1}.7`;
+    const from = `127.1.${++this.#networks}.7`;
     const visitor = await Relay.start(this.#stage, { port: httpPortOf(this.cluster.pops[pop]), from });
     this.#visitors.push(visitor);
     return visitor;

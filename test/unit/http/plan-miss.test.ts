@@ -16,7 +16,7 @@ const PLAIN: MissedRequest = {
   isCutOff: false,
   hasAskedPeers: false,
 };
-const stale = { showsEachChange: true };
+const stale = { showsEachChange: true, isSpent: false };
 const [range, pastEnd, conditional] = [
   { range: 'some' },
   { range: 'past-end' },
@@ -44,6 +44,12 @@ describe('planMiss', () => {
     ['conditions for a new URL', conditional, {}, 'client collapses asksPeers'],
     ['HEAD for a tag', { method: 'HEAD' }, {}, 'resolution collapses asksPeers'],
     ['an expired response', { stale }, {}, 'client collapses revalidates'],
+    [
+      'one that no 304 can renew',
+      { stale: { ...stale, isSpent: true } },
+      {},
+      'client collapses asksPeers revalidates',
+    ],
     ['a URL that was just missing', {}, personal(1, '', false), 'client collapses asksPeers'],
     ['a URL that was just personal', {}, personal(1), 'client'],
     ['its conditions', conditional, personal(1), 'proxy'],
