@@ -7,6 +7,7 @@ import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { until } from '../../e2e/daemon.ts';
 import { freePort } from '../../support/ports.ts';
+import { scrape } from '../../support/prometheus-text.ts';
 import { type Cluster, HOST, type Pop } from './cluster.ts';
 
 const NEWS = 12;
@@ -92,9 +93,16 @@ export class Load {
       const path = randomPath();
       const floor = this.#floors.get(pop.name + path) ?? 1;
       const wasStopping = this.stopping.has(pop);
+      const sentAt = performance.now();
+      let phase = 'before the head';
       this.counts.requests += 1;
       try {
-        const { statusCode, body } = await client.request({ method: 'GET', path, headers: { host: HOST } });
+        const { statusCode, headers, body } = await client.request({
+          method: 'GET',
+          path,
+          headers: { host: HOST },
+        });
+        phase = `after ${headers['cache-status']}`;
         const text = await body.text();
         const version = Number.parseInt(text, 10);
         if (statusCode !== 200) throw new Error(`status ${statusCode}`);
@@ -102,7 +110,7 @@ export class Load {
         else if (version < floor) this.stale.push(`${pop.name} ${path}: version ${version} after ${floor}`);
       } catch (error) {
         if (wasStopping || this.stopping.has(pop)) this.counts.atStoppingPop += 1;
-        else this.failed.push(`${pop.name} ${path}: ${error}`);
+        else this.failed.push(`${pop.name} ${path}: ${error}, ${phase}, ${await circumstances(pop, sentAt)}`);
       }
     }
     await client.destroy();
@@ -136,6 +144,16 @@ export class Load {
       }
     }
   }
+}
+
+/** The report's steps have the same times, so they show which release the PoP ran, and which one was stopping. */
+async function circumstances({ daemon }: Pop, sentAt: number): Promise<string> {
+  const times = [sentAt, performance.now()].map((ms) => (ms / 1000).toFixed(1)).join(' to ');
+  const metrics = await scrape(daemon).catch(() => '');
+  const counts = metrics
+    .split('\n')
+    .filter((line) => /^\w*(edge_cut|errors|rejected|failures)_total.* [1-9]/.test(line));
+  return [`from ${times} s`, ...counts, ...daemon.log().split('\n').slice(-6)].join('\n');
 }
 
 const random = seededRandom(1);
