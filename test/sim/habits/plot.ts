@@ -40,6 +40,8 @@ export type Incident = { readonly at: number } & (
 
 export interface Plot {
   readonly seed: number;
+  /** The number of days that are played. */
+  readonly days: number;
   /** The fifth PoP is in the region of the first. One of the two then lacks storage or bandwidth. */
   readonly weak: { readonly pop: number; readonly lacks: 'storage' | 'bandwidth' } | undefined;
   /** Whether the stores are small, and clients keep filling them with files that nobody wants again. */
@@ -160,5 +162,5 @@ export function drawPlot(seed: number): Plot {
     })),
     ...Array.from({ length: 12 }, early),
   ];
-  return { seed, weak, hasFullStores: draws.chance(0.4), habits, incidents };
+  return { seed, days: DAYS, weak, hasFullStores: draws.chance(0.4), habits, incidents };
 }

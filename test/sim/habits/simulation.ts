@@ -19,17 +19,7 @@ import { SharedWork } from '../world/planner.ts';
 import { SimulatedPop } from '../world/pop.ts';
 import { SeededDraws } from '../world/random.ts';
 import { pause, type Reply, type ServerRequest, VirtualServer } from '../world/server.ts';
-import {
-  DAY,
-  DAYS,
-  type Habit,
-  HOUR,
-  type Incident,
-  MINUTE,
-  type Plot,
-  popsOf,
-  REGION_COUNT,
-} from './plot.ts';
+import { DAY, type Habit, HOUR, type Incident, MINUTE, type Plot, popsOf, REGION_COUNT } from './plot.ts';
 
 const MIB = 1 << 20;
 const NOISE = createCipheriv('aes-128-ctr', Buffer.alloc(16), Buffer.alloc(16)).update(
@@ -121,7 +111,7 @@ class Simulation {
   }
 
   async run(): Promise<Outcome> {
-    const { habits, incidents, hasFullStores } = this.#outcome.plot;
+    const { days, habits, incidents, hasFullStores } = this.#outcome.plot;
     await this.#clock.runSettled(this.#zero - 30_000);
     await startAll(this.#pops, this.#clock);
     const failure = Promise.withResolvers<never>();
@@ -131,7 +121,7 @@ class Simulation {
       ...(hasFullStores ? [this.#fillStores()] : []),
     ];
     Promise.all(work).catch(failure.reject);
-    await Promise.race([this.#clock.runSettled((DAYS * DAY - this.#now) / this.#speed), failure.promise]);
+    await Promise.race([this.#clock.runSettled((days * DAY - this.#now) / this.#speed), failure.promise]);
     for (const pop of this.#pops) {
       if (pop.failure) throw pop.failure;
       pop.crash();
