@@ -29,6 +29,21 @@ const PROXY = `proxy_http_version 1.1; proxy_set_header X-Forwarded-For $remote_
 const CACHE = 'proxy_cache all; proxy_cache_lock on;';
 const ZONE = 'proxy_cache_path cache keys_zone=all:1m;';
 
+/** Returns a page that is stored for longer than the test takes, and that differs for each member. */
+const lastingLike = (page: Page): Page => ({
+  ...page,
+  path: '/lasting',
+  logins: ['cookie'],
+  guestStatus: 200,
+  guestHeaders: { 'cache-control': 'max-age=600' },
+  memberHeaders: { 'cache-control': 'max-age=600' },
+  personal: ['body'],
+  rule: {},
+  thinkMs: 0,
+  rotationMs: undefined,
+  quota: undefined,
+});
+
 /** Slow spells and half of the pages are left out, because this process acts in two plays in real time. */
 function plotOf(seed: number): Plot {
   const drawn = drawBasicPlot(seed, THREADS.length);
@@ -37,7 +52,22 @@ function plotOf(seed: number): Plot {
     ({ type, page }) => type === 'kill' || (type !== 'slow' && pages.includes(page)),
   );
   // All daemons reach the origin from one address, so it cannot refuse one of them.
-  return { ...drawn, pages, steps, refusedPop: undefined, hasOcean: false };
+  const plot = { ...drawn, steps, refusedPop: undefined, hasOcean: false };
+  return { ...plot, pages: [...pages, lastingLike(drawn.pages.at(-1)!)] };
+}
+
+/** Lets a member and then a guest read the last page, at a PoP that survives. In a drawn plot, timing decides the order. */
+async function readInTurn(recording: Recording, caches: Caches): Promise<void> {
+  const { plot } = recording;
+  const page = plot.pages.at(-1)!;
+  const pop = plot.steps.some((step) => step.type === 'kill' && step.pop === 0) ? 1 : 0;
+  for (const person of [
+    { id: 248, pop, has: page.logins },
+    { id: 249, pop, has: [] },
+  ]) {
+    const visit: Step = { type: 'visit', at: 0, page, person, method: 'GET', headers: {} };
+    await play({ ...recording, plot: { ...plot, steps: [visit] } }, caches);
+  }
 }
 
 const storiesOf = (recording: Recording): string =>
@@ -112,44 +142,31 @@ describe.runIf(process.platform === 'linux' && installed('nginx')).each(SEEDS)(
       const [cluster, passing] = await Promise.all([startCluster(), nginxFor(proxy, PROXY)]);
       startedAt = performance.now();
       await Promise.all([play(presage, cachesOf(cluster)), play(proxy, passing)]);
+      // A cluster that stores nothing would pass, too. Most drawn pages expire in seconds, so a busy machine may see no hit.
+      const hits = hitsOf(presage);
+      await until('the lasting page is a hit', async () => {
+        await readInTurn(presage, cachesOf(cluster));
+        return hitsOf(presage) > hits;
+      });
       await cluster.stop();
       for (const [pop, { daemon }] of cluster.pops.entries()) {
         for (const bytes of filesIn(daemon.dataDir)) search(presage, pop, 'disk', bytes);
         search(presage, pop, 'log', daemon.log());
       }
-    }, 240_000);
+    });
     afterAll(() => stage.close());
 
     it('neither leaks nor fails through Presage', () => {
       expect(storiesOf(presage)).toBe('');
-      // A cluster that stores nothing would pass, too.
-      expect(hitsOf(presage)).toBeGreaterThan(0);
     });
 
     it('gives the oracle nothing to report without a cache', () => {
       expect(storiesOf(proxy)).toBe('');
     });
 
-    // In a drawn plot, timing decides whose response nginx stores. So the guest comes when the member has the page.
-    it.runIf(seed === SEED)('leaks through the cache of nginx, which ignores credentials', async () => {
-      const page: Page = {
-        ...plot.pages.at(-1)!,
-        logins: ['cookie'],
-        personal: ['body'],
-        memberHeaders: { 'cache-control': 'max-age=600' },
-        rule: {},
-        thinkMs: 0,
-        rotationMs: undefined,
-      };
-      const cache = newRecording({ ...plot, pages: [page], steps: [] });
-      const caching = await nginxFor(cache, PROXY + CACHE);
-      for (const person of [
-        { id: 1, pop: 0, has: page.logins },
-        { id: 2, pop: 0, has: [] },
-      ]) {
-        const visit: Step = { type: 'visit', at: 0, page, person, method: 'GET', headers: {} };
-        await play({ ...cache, plot: { ...cache.plot, steps: [visit] } }, caching);
-      }
+    it('leaks through the cache of nginx, which ignores credentials', async () => {
+      const cache = newRecording(plot);
+      await readInTurn(cache, await nginxFor(cache, PROXY + CACHE));
       expect(judge(cache).filter(({ what }) => what.startsWith('leak'))).not.toEqual([]);
     });
   },
