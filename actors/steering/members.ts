@@ -23,8 +23,6 @@ export interface RoutedMembersDeps {
   isAvoided(pop: PopId): boolean;
   /** Whether the release of a PoP can follow the cluster. If not, it gets no clients, not even as the last resort. */
   follows(pop: PopId): boolean;
-  /** Whether the DNS of all PoPs considers budgets. That of 0.8.0 does not, and all must send a site to the same PoP. */
-  ranksByBudgets(): boolean;
   /** Looks up where a PoP with these addresses is. */
   locate(addresses: readonly string[]): Position | undefined;
 }
@@ -134,16 +132,13 @@ export class RoutedMembers {
         };
       });
     this.verdicts = judgeHealth(live);
-    const hasBudgets = this.#deps.ranksByBudgets();
     return [...this.all]
       .filter(([id]) => id === self.pop || follows(id))
-      .map(([, member]) => ({
-        ...this.#routed(member, prober),
-        budgets: hasBudgets ? member.budgets : undefined,
-      }));
+      .map(([, member]) => this.#routed(member, prober));
   }
 
-  #routed({ certificate, connection, report, load }: RoutedMember, prober: Prober | undefined): RoutingPop {
+  #routed(member: RoutedMember, prober: Prober | undefined): RoutingPop {
+    const { certificate, connection, report, load, budgets } = member;
     const { pop: id, name, region, addressesV4, addressesV6 } = certificate;
     const { addresses: closed = [], sites = [] } = this.verdicts.get(id) ?? {};
     const isClosed = closed.length > 0 && closed.length === addressesOf(certificate).length;
@@ -155,6 +150,7 @@ export class RoutedMembers {
       addresses: { v4: addressesV4.filter(isListed), v6: addressesV6.filter(isListed) },
       position: report?.position ?? this.#deps.locate(addressesOf(certificate)),
       capacity: load?.capacity ?? ASSUMED_CAPACITY,
+      budgets,
       sickFor: sites,
       state: isClosed || prober?.isUnchecked(id) ? 'sick' : this.#deps.isAvoided(id) ? 'drain' : 'up',
       reachable: connection.health === 'up' || prober?.isServing(id) === true,

@@ -4,7 +4,6 @@ import { fileOfHead } from '../../protocol/core/slices.ts';
 import type { Announcement } from '../../protocol/demand/announcement.ts';
 import { CANCELLATION_PROTOCOL } from '../../protocol/demand/announcement.ts';
 import { type Flow, mergeFlows } from '../../protocol/demand/flows.ts';
-import { PROVING_PROTOCOL } from '../../protocol/replication/parent-messages.ts';
 import { HANDOVER_MS } from '../../protocol/routing/steering.ts';
 import { createAnnouncer } from '../forecasts/announcer.ts';
 import { createWritePurger } from '../invalidation/write-purger.ts';
@@ -67,8 +66,6 @@ function routerOf({ warmer, forecaster }: ActorReferences, parts: PopParts) {
     certificateOf: (pop) => network.certificateOf(pop),
     isAvoided: (pop) => network.isAvoided(pop),
     follows: (pop) => network.follows(pop),
-    ranksByBudgets: () =>
-      network.peers.connected().every((pop) => network.streams.speaks(pop, PROVING_PROTOCOL)),
     holders: (key16) => {
       const others = storage.replicas.holders(key16, network.peers.connected());
       return storage.replicas.catalogue.has(key16) ? [self.pop, ...others] : others;

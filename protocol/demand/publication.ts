@@ -86,18 +86,11 @@ const hashedListing = converted(
   (listing) => ({ listing, hash: v.is(hash, listing.hash) ? listing.hash : undefined }),
 );
 
-const PUBLICATION_PROTOCOL_1 = streamProtocol({
-  name: 'publication',
-  id: '/presage/publication/1',
-  concurrency: 2,
-  request: messageCodec('publication', rows(LISTING, LISTINGS_MAX)),
-  reply: messageCodec('accepted listings', uint(LISTINGS_MAX)),
-});
-
 /** Passes new files to a PoP that their site allows. Gossip would show their names to all PoPs. */
 export const PUBLICATION_PROTOCOL = streamProtocol({
-  ...PUBLICATION_PROTOCOL_1,
+  name: 'publication',
   id: '/presage/publication/2',
+  concurrency: 2,
   request: messageCodec('publication', rows(hashedListing, LISTINGS_MAX)),
-  older: [PUBLICATION_PROTOCOL_1],
+  reply: messageCodec('accepted listings', uint(LISTINGS_MAX)),
 });

@@ -34,10 +34,7 @@ export class RequestViews {
     parts.streams.handle(TAIL_PROTOCOL, async (from, request) => this.#ownTail(request, from));
   }
 
-  async top(
-    all: readonly NamedPop[],
-    { of = 'urls', by, spanMs, limit, ...scope }: TopQuery,
-  ): Promise<TopResult> {
+  async top(all: readonly NamedPop[], { of, by, spanMs, limit, ...scope }: TopQuery): Promise<TopResult> {
     const { pops, site, match, withheld } = this.#resolve(all, scope);
     const request = { by, spanMs, site, match };
     const { replies, unreachable } = await (of === 'urls'

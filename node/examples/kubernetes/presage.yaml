@@ -34,7 +34,7 @@ spec:
       # `presage keys replace` or `recover` has made a new token.
       initContainers:
         - name: join
-          image: &image registry.example.net/presage:0.9.0
+          image: &image registry.example.net/presage:0.10.0
           command: [sh, -ec, 'presage join - --force < "/tokens/$NAME"']
           env:
             - name: NAME

@@ -84,7 +84,7 @@ export interface PeerFill {
       /** Whether that way spares the origin as a peer would, so that only speed decides between them. */
       readonly endsAtParent?: boolean | undefined;
       /** Set if parents should revalidate the response, with these headers for the origin. */
-      readonly onBehalf?: { readonly parents: readonly PopId[]; readonly headers: Fields } | undefined;
+      readonly onBehalf?: { readonly parents: readonly PopId[]; readonly clientHeaders: string } | undefined;
       /** Set if `holdingParent` could send a long run of slices: the last of them. */
       readonly lastOfRun?: Key16 | undefined;
       /** See `Pull.isBulk`. */

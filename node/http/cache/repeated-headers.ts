@@ -96,7 +96,7 @@ export class RepeatedHeaders {
   /** Returns the headers to repeat for a key: `clientHeaders` if they are known, and otherwise the usual ones. */
   fieldsFor(site: Site, key: string, clientHeaders?: string): Fields {
     const fields = clientHeaders === undefined ? this.#usualFor(key) : unpackClientHeaders(clientHeaders);
-    return this.harmlessOf(site, key, fields);
+    return this.#harmlessOf(site, key, fields);
   }
 
   /**
@@ -110,11 +110,11 @@ export class RepeatedHeaders {
     const isKnown = clientHeaders !== undefined || (this.#usual.of(type) && firstOf(fields, 'referer'));
     if (isKnown || !hasFileTrait(type, 'embedded')) return fields;
     const referer = `${isHttps ? 'https' : 'http'}://${hostOf(key)}/`;
-    return this.harmlessOf(site, key, [...withoutFields(fields, 'referer'), ['referer', referer]]);
+    return this.#harmlessOf(site, key, [...withoutFields(fields, 'referer'), ['referer', referer]]);
   }
 
   /** Removes the headers with which a client would get a response only for itself. */
-  harmlessOf(site: Site, key: string, fields: Fields): Fields {
+  #harmlessOf(site: Site, key: string, fields: Fields): Fields {
     const harmless = this.#harmless(effectiveRulesOfKey(site, key).settings.harmlessHeaders);
     return fields.filter(([name, value]) => !isSuspicious(name, value, harmless));
   }

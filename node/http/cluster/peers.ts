@@ -13,7 +13,6 @@ import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts'
 import { routeOf } from '../../../protocol/sites/routes.ts';
 import type { Pull, Puller } from '../../p2p/replication/puller.ts';
 import type { PeerFill } from '../cache/cluster.ts';
-import { headersForParent } from '../fills/requests.ts';
 
 export interface PeerFillDeps {
   readonly puller: Puller;
@@ -195,7 +194,7 @@ export class PeerSources implements PeerFill {
     let isUncacheable = false;
     const pull: Pull = {
       ...request,
-      fetchOnBehalf: { key, site: site.id, headers: headersForParent(options.onBehalf.headers) },
+      fetchOnBehalf: { key, site: site.id, headers: options.onBehalf.clientHeaders },
       onUncacheable: () => {
         isUncacheable = true;
       },

@@ -6,10 +6,8 @@ import { PURPOSES } from './purposes.ts';
 /** Returns how a fill waits for its origin, or `undefined` if a client waits for it. */
 export function turnOf(request: FillRequest): Turn | undefined {
   if (!isOwnRequest(request)) return request.purpose === 'revalidation' ? BORROWED : undefined;
-  const { purpose, replication, headers } = request;
+  const { purpose, replication } = request;
   if (purpose === 'audit') return { priority: 'check', isPatient: true };
-  // Do not queue a peer's request unless it is a prefetch, because a client of that peer waits for the slice.
-  if (purpose === 'peer' && !headers.some(([name]) => name === 'sec-purpose')) return undefined;
   // Preloads and lazy scripts wait out a pause of the origin. Failing fast would use up their lists of files.
   const isPatient = purpose === 'release' || (purpose === 'copy' && !replication);
   return { priority: PURPOSES[purpose].isBulk ? 'bulk' : 'soon', isPatient };

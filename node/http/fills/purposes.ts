@@ -55,8 +55,6 @@ export const PURPOSES = {
   release: row('preferred', 200, 'by-size', 'join', true),
   /** All PoPs want the file after a purge, and the origin should send it once. */
   warming: row('preferred', 200, 'by-size', 'join', true),
-  /** Another PoP has left a slice to this one. */
-  peer: row('never', 'any', 'by-size', 'join', true),
   /** A response is about to expire, and the parent revalidates it for all PoPs. */
   refresh: row('younger', 'same', 'by-size', 'join'),
   /** The present response is needed: by the parent of a refresh, for a live playlist, or for the metadata of a package. */

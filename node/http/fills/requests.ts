@@ -1,7 +1,6 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { key16Of } from '../../../protocol/core/ids.ts';
 import { memoized } from '../../../protocol/core/memoized.ts';
-import { isAddress } from '../../../protocol/core/networks.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import type { Stripped } from '../../../protocol/replication/parent-messages.ts';
 import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
@@ -12,10 +11,10 @@ import type { EdgeContext } from '../cache/context.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
 import { forwarded } from '../proxy/origin-request.ts';
 import { hasUnkeyedCookies } from '../semantics/cache-policy.ts';
-import { PRODUCT, packHeaders, unpackHeaders } from '../semantics/client-headers.ts';
-import { endToEnd, type Fields, linesOf, withoutFields } from '../semantics/fields.ts';
-import { LOOP_FIELD, type LoopNames, loopField } from '../semantics/loops.ts';
-import { ADDRESS_FIELD, CREDENTIALS, isDropped, NARROWING } from '../semantics/request-fields.ts';
+import { PRODUCT } from '../semantics/client-headers.ts';
+import { type Fields, linesOf, withoutFields } from '../semantics/fields.ts';
+import { type LoopNames, loopField } from '../semantics/loops.ts';
+import { ADDRESS_FIELD, CREDENTIALS } from '../semantics/request-fields.ts';
 import { crossOriginOf, FACTS, nameOf, unkeyedNames } from '../semantics/variants.ts';
 import { COMMON_ENCODINGS, type RequestLines, SCHEME_FIELD } from '../semantics/vary.ts';
 import type { FillRequest, PersonalRequest, SharedRequest, UpstreamRequest } from './fill.ts';
@@ -208,35 +207,6 @@ export function likeClientsOf(
     isNamed: replication.isAnnounced === true,
   });
   return { ...request, headers: own.headers, lines: own.lines };
-}
-
-/** Packs the headers of a request that is left to another PoP. The address goes first, so that it always fits. */
-export const headersForParent = (headers: Fields): string =>
-  packHeaders([
-    ...headers.filter(([name]) => name === ADDRESS_FIELD),
-    ...withoutFields(headers, ADDRESS_FIELD),
-  ]);
-
-/**
- * Gives a request the address and the harmless headers that a peer has stated in `headersForParent`. The origin then
- * authorizes that peer's client. `variant` still decides what it names.
- */
-export function onBehalfOfPeer(
-  { options, repeated }: EdgeContext,
-  outgoing: SharedRequest,
-  variant: string,
-  packed: string,
-): SharedRequest {
-  const { site, key, host } = outgoing.resolved;
-  const stated = withoutFields(unpackHeaders(packed), LOOP_FIELD, ...CREDENTIALS, ...NARROWING);
-  const address = stated.filter(([name, value]) => name === ADDRESS_FIELD && isAddress(value));
-  const harmless = repeated.harmlessOf(
-    site,
-    key,
-    endToEnd(stated.flat(), (name) => !isDropped(name, false)),
-  );
-  const fields = fieldsSelecting(variant, harmless) ?? [];
-  return { ...outgoing, headers: [...fields, ...address, loopField(options), ['x-forwarded-host', host]] };
 }
 
 /** Options of a background request. */

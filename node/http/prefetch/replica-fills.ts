@@ -6,9 +6,8 @@ import { type Key16, key16Of, type ResourceKey } from '../../../protocol/core/id
 import { sizeClassOf } from '../../../protocol/core/math/size-class.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
-import { isSizeOfHead, type Slice, type SlicedFile, sliceOf } from '../../../protocol/core/slices.ts';
+import { isSizeOfHead, type SlicedFile, sliceOf } from '../../../protocol/core/slices.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
-import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Lookup } from '../cache/lookup.ts';
@@ -21,7 +20,6 @@ import {
   commonFields,
   fieldsSelecting,
   type Occasion,
-  onBehalfOfPeer,
   repeatedRequest,
 } from '../fills/requests.ts';
 import { SliceReader } from '../fills/slices/slice-reader.ts';
@@ -194,22 +192,6 @@ export class ReplicaFills {
     const { setsCookie, clearance, lifetimeMs } = this.#context.stored(replica, site);
     const isRepeatable = this.#context.options.makesBackgroundRequests && fieldsSelecting(replica.variant);
     return isRepeatable && !setsCookie && !clearance ? lifetimeMs : 0;
-  }
-
-  /** Stores a slice for a peer. Throws if the origin fails. */
-  async sliceOnBehalf(
-    site: Site,
-    slice: Slice,
-    peer: Requester,
-    isProactive: boolean,
-    headers?: string,
-  ): Promise<Replica | undefined> {
-    const { file, index } = slice;
-    const own = await this.#requestForSlices(site, file, { isAwaited: !isProactive });
-    if (!own) return undefined;
-    const outgoing = headers === undefined ? own : onBehalfOfPeer(this.#context, own, file.variant, headers);
-    const request = fillFor('peer', { ...outgoing, requester: peer, isForChild: true });
-    return new SliceReader(this.#context, this.#deps.fills, file, request).store(index);
   }
 
   /** Returns the request fields for a replication or a prefetch. */

@@ -58,7 +58,7 @@ export class Loading {
       }));
   }
 
-  /** Returns nothing for a PoP that does not reply, or that runs 0.8.0. */
+  /** Returns nothing for a PoP that does not reply. */
   of(pop: PopId, id: string): Promise<readonly LoadingFile[]> {
     return this.#streams.call(pop, PRELOAD_LOADING_PROTOCOL, id, { deadlineMs: CALL_MS }).catch(() => []);
   }

@@ -15,7 +15,7 @@ import type { FromEnds, Outgoing, Payload, SendResult, ToEnds } from './link-end
 // connection. Once that is open, the child names it in its calls. The parent then ends the parts of a long response on
 // libp2p with the notice `link`, and sends all further ones here, in order. Call, head, window and end stay on libp2p.
 //
-// - Without a link, as with an older PoP or a closed port, all parts travel on libp2p.
+// - Without a link, as with a closed port, all parts travel on libp2p.
 // - If a link breaks, its responses continue from their next source, as after the failure of a parent.
 // - A link carries only what the parent has granted to that child in a call.
 

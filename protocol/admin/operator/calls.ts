@@ -99,7 +99,7 @@ export const REVOKE_CALL = operatorCall({
 const membersReport = record({
   /** Id of the generation in which the PoP has seen its last decision. */
   decided: genesisSchema,
-  /** Always empty. 0.8.0 expects the field. */
+  /** Always empty. The schema of 0.9.0 demands the field. */
   lacking: rows(popName, SURVEYED_POPS),
 });
 

@@ -13,8 +13,6 @@ import { PAYLOAD_BYTES } from './calls.ts';
 
 /** Prefix of the name of an order that demands a receipt. */
 export const WITH_RECEIPT = 'receipt:';
-/** The feature without which the commands of 0.8.0 demand no receipt. */
-export const RECEIPTS = 'receipts';
 
 const KIND = {
   domain: 'presage/receipt/1',

@@ -11,7 +11,6 @@ import { secretName } from './origin-settings.ts';
 import { packPresets, unpackPresets } from './preset-encoding.ts';
 import { presetSchema, RULES_LENGTH_MAX, type Rule, rulesSchema, shadowRulesSchema } from './rule.ts';
 import { SETTING_NAMES, type SettingName } from './rule-settings.ts';
-import { LARGE } from './size.ts';
 import { DELEGATED } from './terms.ts';
 import { VARIABLES } from './variables.ts';
 import { watchIntervalMs, watchList } from './watch.ts';
@@ -198,7 +197,7 @@ const FEATURES: readonly CharterFeature[] = [
 ];
 
 /** Names of the features that this release can read. */
-export const CHARTER_FEATURES: readonly string[] = [...FEATURES.map(({ name }) => name), LARGE, DELEGATED];
+export const CHARTER_FEATURES: readonly string[] = [...FEATURES.map(({ name }) => name), DELEGATED];
 
 /** Encodes the features that a charter uses. */
 export function featureRows(charter: Charter): FeatureRow[] {

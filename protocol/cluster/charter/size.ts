@@ -5,6 +5,3 @@ export const SMALL_CHARTER_BYTES = 512 * 1024;
 /** Maximum number of host names of a site, and of client networks in a charter. */
 export const HOSTS_MAX = 20_000;
 export const NETWORKS_MAX = 100_000;
-
-/** The feature that 0.8.0 looks for in the profiles of its peers before it spreads a large charter. */
-export const LARGE = 'large';

@@ -4,7 +4,7 @@ import { hash32 } from '../../core/math/rendezvous.ts';
 import { streamProtocol } from '../../core/ports/streams.ts';
 import { messageCodec } from '../../core/wire/codec.ts';
 import { optional, record, variants } from '../../core/wire/fields.ts';
-import type { Value, Wire } from '../../core/wire/packing.ts';
+import type { Value } from '../../core/wire/packing.ts';
 import { popId, rows, sha256, siteId, text, uint } from '../../core/wire/schemas.ts';
 
 /** Number of tokens above which a PoP creates none. It accepts twice as many, because PoPs create them concurrently. */
@@ -48,14 +48,6 @@ export class TokenSet {
   /** Oldest first. */
   get unrevoked(): PurgeToken[] {
     return this.all.filter(({ revokedAt }) => revokedAt === null).sort((a, b) => a.createdAt - b.createdAt);
-  }
-
-  /** The tokens that 0.8.0 knows. */
-  get forPurges(): TokenSet {
-    return new TokenSet(
-      this.all.filter(({ preloads }) => !preloads),
-      this.#isCredible,
-    );
   }
 
   get(hash: string): PurgeToken | undefined {
@@ -118,7 +110,7 @@ export class TokenSet {
 
 export const hops = rows(v.strictTuple([popId, uint()]), HOPS_MAX);
 const time = v.nullable(uint());
-const tokenFields = {
+const purgeToken = record({
   name: text(64, 1),
   site: siteId,
   /** Hash of the secret, which identifies the token. */
@@ -131,49 +123,32 @@ const tokenFields = {
    * PoP cannot leave itself out. Empty if this PoP made it.
    */
   via: hops,
-};
-const purgeToken = record({
-  ...tokenFields,
   /** Set if the token preloads instead of purging. */
   preloads: optional(record({ bytes: uint(), preloads: uint(), keepMs: uint() })),
 });
 /** The permission to purge one site, or to preload for it. Times are Unix ms. */
 export type PurgeToken = Value<typeof purgeToken>;
 
-function messagesWith(token: Wire<PurgeToken>) {
-  const tokens = rows(token, TOKENS_PER_CALL);
-  return {
-    call: variants('type', {
-      push: { code: v.literal(0), tokens },
-      pull: { code: v.literal(1), digest: rows(uint(0xffff_ffff), SHARDS), first: uint(SHARDS) },
-    }),
-    /** `next` is the shard at which to continue, if the tokens did not fit. */
-    reply: record({ tokens, next: v.nullable(uint(SHARDS)) }),
-  };
-}
-
-type Messages = ReturnType<typeof messagesWith>;
+const tokens = rows(purgeToken, TOKENS_PER_CALL);
+const call = variants('type', {
+  push: { code: v.literal(0), tokens },
+  pull: { code: v.literal(1), digest: rows(uint(0xffff_ffff), SHARDS), first: uint(SHARDS) },
+});
 /** Delivers new tokens and revocations, or asks for those that the caller may lack. */
-export type TokensCall = Value<Messages['call']>;
-export type TokensReply = Value<Messages['reply']>;
+export type TokensCall = Value<typeof call>;
 
-const versionWith = (id: string, { call, reply }: Messages) =>
-  streamProtocol<TokensCall, TokensReply>({
-    name: 'tokens',
-    id,
-    concurrency: 8,
-    request: messageCodec('tokens call', call),
-    reply: messageCodec('tokens reply', reply),
-  });
-
-/** The protocol without its older version. A PoP that lacks it gets no token for preloads. */
-export const PRELOAD_TOKENS_PROTOCOL = versionWith('/presage/tokens/2', messagesWith(purgeToken));
+/** `next` is the shard at which to continue, if the tokens did not fit. */
+const reply = record({ tokens, next: v.nullable(uint(SHARDS)) });
+export type TokensReply = Value<typeof reply>;
 
 /**
  * Pushes and compares the tokens of the purge API. The reply to a push is its acknowledgment. Messages contain no secret, and
  * of a site only the id from the charter.
  */
 export const TOKENS_PROTOCOL = streamProtocol<TokensCall, TokensReply>({
-  ...PRELOAD_TOKENS_PROTOCOL,
-  older: [versionWith('/presage/tokens/1', messagesWith(record(tokenFields)))],
+  name: 'tokens',
+  id: '/presage/tokens/2',
+  concurrency: 8,
+  request: messageCodec('tokens call', call),
+  reply: messageCodec('tokens reply', reply),
 });

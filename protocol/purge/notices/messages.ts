@@ -5,7 +5,7 @@ import { streamProtocol } from '../../core/ports/streams.ts';
 import { messageCodec } from '../../core/wire/codec.ts';
 import { record, variants } from '../../core/wire/fields.ts';
 import { within } from '../../core/wire/limits.ts';
-import { converted, same, type Value } from '../../core/wire/packing.ts';
+import { converted, type Value } from '../../core/wire/packing.ts';
 import { bytes, hex, mapOf, popId, rows, uint } from '../../core/wire/schemas.ts';
 import { MAX_NOTICE_BYTES, SIGNATURE_BYTES } from './notice.ts';
 
@@ -55,36 +55,27 @@ const call = variants('type', {
 /** A request of the stream protocol. The reply has the same type. */
 export type NoticesCall = Value<typeof call>;
 
-const REPLIES = {
+const reply = variants('type', {
   push: { code: v.literal(0), acknowledged: ids },
-  /** `more`: some issuers did not fit. The caller compares again after it has fetched these. */
-  compare: { code: v.literal(1), ids: idsByIssuer, more: v.boolean() },
+  compare: {
+    code: v.literal(1),
+    ids: idsByIssuer,
+    /** Whether some issuers did not fit. The caller compares again after it has fetched these. */
+    more: v.boolean(),
+    /** Whether the callee has missed no purge while it was stopped; see `Absence`. */
+    isSure: v.boolean(),
+  },
   fetch: { code: v.literal(2), notices: rows(unverified, MAX_NOTICES_PER_FRAME) },
-};
-/** `isSure`: the callee has missed no purge while it was stopped; see `Absence`. */
-const reply = variants('type', { ...REPLIES, compare: { ...REPLIES.compare, isSure: v.boolean() } });
-export type NoticesReply = Value<typeof reply>;
-
-const reply1 = converted(
-  variants('type', REPLIES),
-  (old): NoticesReply => (old.type === 'compare' ? { ...old, isSure: false } : old),
-  same,
-);
-
-const NOTICES_PROTOCOL_1 = streamProtocol({
-  name: 'notices',
-  id: '/presage/notices/1',
-  concurrency: 8,
-  request: messageCodec('notices call', within(FRAME_BYTES, call)),
-  reply: messageCodec('notices reply', within(FRAME_BYTES, reply1)),
 });
+export type NoticesReply = Value<typeof reply>;
 
 /** Delivery and reconciliation of notices. The reply to a delivery is its acknowledgment. */
 export const NOTICES_PROTOCOL = streamProtocol({
-  ...NOTICES_PROTOCOL_1,
+  name: 'notices',
   id: '/presage/notices/2',
+  concurrency: 8,
+  request: messageCodec('notices call', within(FRAME_BYTES, call)),
   reply: messageCodec('notices reply', within(FRAME_BYTES, reply)),
-  older: [NOTICES_PROTOCOL_1],
 });
 
 /** Narrows a reply to `type`. Throws `WIRE_SCHEMA` if it has another type. */

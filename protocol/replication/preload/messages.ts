@@ -96,39 +96,26 @@ const place = record(placeFields);
 /** Names a page or a file of a preload by its number. */
 export type Place = Value<typeof place>;
 
-const PLACE = messageCodec('place in a preload', place);
-
 const field = orUndefined(v.pipe(text(512), v.regex(/^[ -~]*$/, 'value of a header')));
 
-function pageWith(hashes: RegExp) {
-  const listedFile: Wire<ListedFile> = record({
-    key: branded<ResourceKey>(text(STORED_KEY_MAX, 1)),
-    isHttps: v.boolean(),
-    hash: orUndefined(v.pipe(hex(bytes(64)), v.regex(hashes, 'hash of a file'))),
-    accept: field,
-    acceptEncoding: field,
-  });
-  return messageCodec('page of a preload', rows(listedFile, PAGE_FILES));
-}
+const listedFile: Wire<ListedFile> = record({
+  key: branded<ResourceKey>(text(STORED_KEY_MAX, 1)),
+  isHttps: v.boolean(),
+  hash: orUndefined(v.pipe(hex(bytes(64)), v.regex(HASH, 'hash of a file'))),
+  accept: field,
+  acceptEncoding: field,
+});
 
 /** A page of a list, as it is sent and stored. */
-export const PAGE = pageWith(HASH);
-
-/** It has no MD5. */
-const PAGE_VERSION_1 = {
-  name: 'release-page',
-  id: '/presage/release-page/1',
-  concurrency: 8,
-  request: PLACE,
-  reply: pageWith(/^(?:[0-9a-f]{40}|[0-9a-f]{64}|[0-9a-f]{128})$/),
-};
+export const PAGE = messageCodec('page of a preload', rows(listedFile, PAGE_FILES));
 
 /** Requests a page of the list of a preload's files. The reply is empty if the PoP does not have it. */
 export const PRELOAD_PAGE_PROTOCOL = streamProtocol({
-  ...PAGE_VERSION_1,
+  name: 'release-page',
   id: '/presage/release-page/2',
+  concurrency: 8,
+  request: messageCodec('place in a preload', place),
   reply: PAGE,
-  older: [PAGE_VERSION_1],
 });
 
 const fileReply = variants('kind', {
@@ -146,24 +133,15 @@ export type FileReply =
   /** The caller asks another PoP. */
   | { readonly kind: 'declined' };
 
-const FILE_VERSION_1 = {
-  name: 'release-file',
-  id: '/presage/release-file/1',
-  concurrency: 64,
-  request: PLACE,
-  reply: messageCodec(
-    'file of a preload',
-    converted(
-      fileReply,
-      (reply): FileReply =>
-        reply.kind === 'absent' ? { kind: reply.isPending ? 'pending' : 'declined' } : reply,
-      (reply) =>
-        reply.kind === 'held' || reply.kind === 'failed'
-          ? reply
-          : { kind: 'absent' as const, isPending: reply.kind === 'pending' },
-    ),
-  ),
-};
+const fileAnswer = converted(
+  fileReply,
+  (reply): FileReply =>
+    reply.kind === 'absent' ? { kind: reply.isPending ? 'pending' : 'declined' } : reply,
+  (reply) =>
+    reply.kind === 'held' || reply.kind === 'failed'
+      ? reply
+      : { kind: 'absent' as const, isPending: reply.kind === 'pending' },
+);
 
 const fileRequest = record({
   place: merged(placeFields),
@@ -174,10 +152,11 @@ export type FileRequest = Value<typeof fileRequest>;
 
 /** Asks a PoP to get a file of a preload into its own store, if necessary from the origin. */
 export const PRELOAD_FILE_PROTOCOL = streamProtocol<FileRequest, FileReply>({
-  ...FILE_VERSION_1,
+  name: 'release-file',
   id: '/presage/release-file/2',
+  concurrency: 64,
   request: messageCodec('request for a file of a preload', fileRequest),
-  older: [FILE_VERSION_1],
+  reply: messageCodec('file of a preload', fileAnswer),
 });
 
 export const LOADING_MAX = 16;

@@ -7,7 +7,7 @@ export const FIXTURES = join(import.meta.dirname, 'fixtures');
 export const RELEASES: readonly string[] = existsSync(FIXTURES) ? readdirSync(FIXTURES) : [];
 
 /** The whole hash of the previous release, because a shallow clone can fetch a commit only by that. */
-export const LATEST = '8201971157cacc6d66ec15bca93e074b80821e8b';
+export const LATEST = '67d1a9a1e73985460dff75b61f84822258e93499';
 
 /** The folder of the previous release, which alone has `surface.txt` and `formats.json`. */
 export const PREVIOUS = LATEST.slice(0, 7);

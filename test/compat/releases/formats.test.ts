@@ -10,20 +10,13 @@ import type { Formats } from './formats.ts';
 const ADVICE =
   'has changed under the same version; see "Change a format or a protocol" in docs/project/contributing.md';
 
-/** Ids that the previous release looks for in a profile, although it speaks a newer version. */
-const LOOKED_FOR: Readonly<Record<string, readonly string[]>> = { '8201971': ['/presage/shield/4'] };
-/** Ids that the previous release only answers, for still older ones. */
-const NEVER_CALLED: Readonly<Record<string, readonly string[]>> = { '8201971': ['/presage/claim/1'] };
-
 const { schemas, samples }: Formats = JSON.parse(readFixture(PREVIOUS, 'formats.json'));
 const idOf = (name: string): string => name.split(' ')[0] ?? '';
 const spoken = [...new Set(Object.keys(schemas).map(idOf))];
 
 /** Whether the previous release uses an id with its own kind. Its formats list the newest version first. */
 const isNeeded = (id: string): boolean =>
-  LOOKED_FOR[PREVIOUS]?.includes(id) ||
-  (!NEVER_CALLED[PREVIOUS]?.includes(id) &&
-    spoken.find((other) => other.replace(/\d+$/, '') === id.replace(/\d+$/, '')) === id);
+  spoken.find((other) => other.replace(/\d+$/, '') === id.replace(/\d+$/, '')) === id;
 
 describe('The formats of the previous release', () => {
   let today: Formats;
@@ -53,6 +46,12 @@ describe('The formats of the previous release', () => {
 });
 
 describe('Code for older releases', () => {
+  const read = (file: string) => readFileSync(join(ROOT, file), 'utf8');
+  const sources = globSync('{actors,forecasting,node,protocol}/**/*.ts', { cwd: ROOT }).map((file) => ({
+    file,
+    code: read(file),
+  }));
+
   it('speaks no version that the previous release does not need', () => {
     const older = [...PROTOCOLS, ...TOPICS].flatMap((one) => one.older?.map(({ id }) => id) ?? []);
     expect(older.filter((id) => !isNeeded(id))).toEqual([]);
@@ -63,8 +62,6 @@ describe('Code for older releases', () => {
   });
 
   it('asks only whether a peer speaks what the previous release lacks', async () => {
-    const files = globSync('{actors,forecasting,node,protocol}/**/*.ts', { cwd: ROOT });
-    const sources = files.map((file) => ({ file, code: readFileSync(join(ROOT, file), 'utf8') }));
     const gate = /\.speaks\([^,()]+,\s*([A-Z][A-Z\d_]+)|protocols\.includes\(([A-Z][A-Z\d_]+)\.id/g;
     const expired: string[] = [];
     for (const { file, code } of sources)
@@ -75,6 +72,16 @@ describe('Code for older releases', () => {
           expired.push(`${file}: ${name}`);
       }
     expect(expired).toEqual([]);
+  });
+
+  it('serves no PoP or command of a release before the previous one', () => {
+    const [, previous] = read('CHANGELOG.md').match(/(?<=^## )[\d.]+/gm) ?? [];
+    const named = sources.flatMap(({ file, code }) =>
+      [...code.matchAll(/\b(?:PoP|child|parent|command|schema)s? of (\d+\.\d+\.\d+)/g)]
+        .filter(([, version]) => version !== previous)
+        .map(([words]) => `${file}: ${words}`),
+    );
+    expect(named).toEqual([]);
   });
 
   it('keeps only the stored state of earlier releases', () => {

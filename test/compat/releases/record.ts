@@ -22,7 +22,7 @@ import { addCommands, addDaemon, addDeclared, addEvents, addMetrics, Surface } f
 const USAGE = `Usage: npm run release:record -- COMMIT
 
 Installs the commit in a temporary directory, runs it, and writes what it offers and stores to
-test/releases/fixtures/COMMIT/. Needs git, tar, pebble and the npm registry, and takes about three minutes.
+test/compat/releases/fixtures/COMMIT/. Needs git, tar, pebble and the npm registry, and takes about three minutes.
 `;
 
 /** Each release gets ten ports above this one. Linux and the other tests choose lower ones. */

@@ -13,7 +13,6 @@ import {
   encodeConsensus,
 } from '../../../protocol/consensus/agreement/messages.ts';
 import type { BlobHash, RegionId, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
-import { versionsOf } from '../../../protocol/core/ports/versions.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { encode } from '../../../protocol/core/wire/codec.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../../protocol/demand/announcement.ts';
@@ -222,16 +221,12 @@ export const wireTargets: readonly Target[] = [
     ],
     run: called(NOTICES_PROTOCOL),
   },
-  ...versionsOf(NOTICES_PROTOCOL).flatMap(({ id, reply: codec }) =>
-    noticeReplies.map(
-      (reply): Target => ({
-        name: `notices-reply-${reply.type}${id.endsWith('/1') ? '' : `-${id.at(-1)}`}`,
-        shape,
-        seeds: [codec.encode(reply)],
-        run: roundTrip(codec.decode, codec.encode),
-      }),
-    ),
-  ),
+  {
+    name: 'notices-reply',
+    shape,
+    seeds: noticeReplies.map(NOTICES_PROTOCOL.reply.encode),
+    run: roundTrip(NOTICES_PROTOCOL.reply.decode, NOTICES_PROTOCOL.reply.encode),
+  },
   {
     name: 'catalogue-gossip',
     shape,

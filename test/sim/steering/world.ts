@@ -247,7 +247,6 @@ export class SteeredCluster {
       certificateOf: (id) => this.#byId(id)?.certificate,
       isAvoided: () => false,
       follows: () => true,
-      ranksByBudgets: () => true,
       locate: () => undefined,
       holders: () => undefined,
       steered: () => new Set(this.sites),

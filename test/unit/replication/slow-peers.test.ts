@@ -80,7 +80,7 @@ function start(maxWaitMs: number) {
     const startedAt = clock.now();
     const options = {
       use: parents ? 'younger' : 'if-faster',
-      onBehalf: parents && { parents, headers: [] },
+      onBehalf: parents && { parents, clientHeaders: '' },
       source: 'client',
       awaited: Promise.resolve(),
       signal,

@@ -134,7 +134,6 @@ beforeEach(async () => {
     }),
     keyOf: async (key) => (key === key16 ? { key: KEY, site: site.id } : undefined),
     arriving: (key) => (key === key16Of(ARRIVING, site.secret) ? arriving : undefined),
-    fetchSlice: async () => undefined,
     isLocalOnly: () => false,
     isUncacheable: () => false,
     refresh: async (_site, { key }) => {
@@ -239,6 +238,7 @@ describe('serveReplicas', () => {
     ['belongs to a private site', homedAt(SELF, 'films.example/c'), OPEN, 'WIRE_ORIGIN'],
     ['belongs to no site', homedAt(SELF, 'metadata.internal/c'), OPEN, 'WIRE_ORIGIN'],
     ['is not canonical', homedAt(SELF, 'www.example/a/../../etc/x?y'), OPEN, 'WIRE_ORIGIN'],
+    ['names a slice', homedAt(SELF, 'www.example/c#1.9000000.InYxIg'), OPEN, 'WIRE_ORIGIN'],
     ['has an invalid host', homedAt(SELF, 'www.example:@films.example/c'), OPEN, 'WIRE_ORIGIN'],
     ['may not be stored here', homedAt(SELF, 'other.example/c'), ELSEWHERE, 'CONTENT_FORBIDDEN'],
   ])('does not fetch for a peer if the key %s', async (_what, key, { id, secret }, code) => {

@@ -71,7 +71,6 @@ async function router(check: CheckMode = 'auto') {
       },
       isAvoided: () => false,
       follows: (pop) => !behind.has(pop),
-      ranksByBudgets: () => true,
       certificateOf: (pop) => (certified.has(pop) ? addressesOf(pop) : undefined),
       publish: (next) => {
         table = next.table;

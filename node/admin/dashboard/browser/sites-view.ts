@@ -66,7 +66,7 @@ const missing = (pops: readonly string[]): MarkupContent =>
   pops.length > 0 && note(`Without the figures of ${listed(pops)}.`);
 
 function siteRow(row: Site): Row {
-  const { site, hosts, rates, period = rates, failure, change } = row;
+  const { site, hosts, rates, period, failure, change } = row;
   const { requests, hits, revalidated, clientErrors, serverErrors, waitMs } = period;
   const name = [siteLink(site), hosts.length === 0 && ' (removed)'];
   return {

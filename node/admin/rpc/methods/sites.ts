@@ -41,7 +41,7 @@ const site = v.object({
   hosts: list(v.string(), 'Its host names; empty if it has left the charter'),
   totals: tally('Exact sums over all PoPs that replied, since the start of each'),
   rates: tally('The same per second, in the last half minute'),
-  period: v.optional(tally('Sums over `spanMs`, without PoPs of 0.8.0')),
+  period: tally('Sums over `spanMs`'),
   originFailsAt: list(v.string(), 'Names of the PoPs whose last requests to its origins have failed'),
   failure: v.pipe(
     nullable(
@@ -58,7 +58,7 @@ const site = v.object({
 
 const result = v.object({
   sites: list(site, 'Failing sites first, then the busiest'),
-  spanMs: v.optional(count('Length of `period`, ms')),
+  spanMs: count('Length of `period`, ms'),
   total: count('Matching sites'),
   failing: count('Matching sites that fail'),
   unknownHosts: count('Requests for hosts that are in no site; 0 with `site`'),
@@ -110,8 +110,8 @@ export const sites = method({
 
   run: (query, { monitor }: Needs) => monitor.sites(query),
 
-  print({ sites: rows, total, unknownHosts, unreachable, lastHour, spanMs = 30_000 }) {
-    const waits = notableWaits(lastHour?.waitedMs).map(
+  print({ sites: rows, total, unknownHosts, unreachable, lastHour, spanMs }) {
+    const waits = notableWaits(lastHour.waitedMs).map(
       ({ name, ms, share }) => `${name} ${waitSpan(ms / Math.max(1, lastHour.requests))} (${percent(share)})`,
     );
     const failures = rows.flatMap(({ failure }) =>
@@ -146,8 +146,8 @@ export const sites = method({
   },
 });
 
-function cellsOf({ site: id, totals, rates, period = rates, originFailsAt, change: last }: SiteRow) {
-  const { requests, hits, revalidated = 0, clientErrors, serverErrors, waitMs } = period;
+function cellsOf({ site: id, totals, rates, period, originFailsAt, change: last }: SiteRow) {
+  const { requests, hits, revalidated, clientErrors, serverErrors, waitMs } = period;
   const shares = [Math.max(0, hits - revalidated), revalidated, clientErrors, serverErrors].map((part) =>
     requests > 0 ? percent(part / requests) : null,
   );

@@ -50,12 +50,11 @@ const params = v.strictObject({
     300_000,
   ),
   limit: v.optional(integer(1, TOP_ROWS_MAX, 'Maximum number of rows'), 20),
-  // The command would send a default, which a daemon of an earlier release refuses.
-  of: v.optional(choice(SUBJECTS, 'What to rank, by default `urls`; `match` applies to its names')),
+  of: v.optional(choice(SUBJECTS, 'What to rank; `match` applies to its names'), 'urls'),
 });
 
 const result = v.object({
-  of: v.optional(choice(SUBJECTS, 'What is ranked')),
+  of: choice(SUBJECTS, 'What is ranked'),
   by: choice(RANKINGS, 'Order of `urls` or `senders`'),
   spanMs: count('Time covered, ms; up to a minute more is included'),
   urls: list(
@@ -102,7 +101,7 @@ export const top = method({
   run: (query, { monitor }: Needs) => monitor.top(query),
 
   print(found) {
-    const { of = 'urls', by, urls, senders = [], totals } = found;
+    const { of, by, urls, senders = [], totals } = found;
     const titles = [
       '>requests',
       '>sent',

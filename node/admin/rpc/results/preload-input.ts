@@ -1,12 +1,10 @@
 import { coded, PresageError } from '../../../../protocol/core/errors.ts';
-import type { PopId } from '../../../../protocol/core/ids.ts';
 import {
   type Allowance,
   exceededBy,
   outOfScope,
 } from '../../../../protocol/replication/preload/allowance.ts';
 import type { NamedFile } from '../../../../protocol/replication/preload/list.ts';
-import { PRELOAD_LOADING_PROTOCOL } from '../../../../protocol/replication/preload/messages.ts';
 import type { Preload, PreloadTerms } from '../../../../protocol/replication/preload/preload.ts';
 import { hostName } from '../../../../protocol/sites/key.ts';
 import type { Sites } from '../../../../protocol/sites/sites.ts';
@@ -14,7 +12,6 @@ import type { LocatedFile, PreloadDraft } from '../../../http/preload/drafts.ts'
 import { indexTargetOf } from '../../../http/preload/short-names.ts';
 import { bytes, span } from '../../../platform/terminal.ts';
 import { siteOfHost, splitUrl } from './names.ts';
-import { namesText, type PreloadNeeds } from './preload.ts';
 
 type Locate = (url: string) => LocatedFile;
 
@@ -95,20 +92,4 @@ export function refuseAbove(
       'PRELOAD_LIMIT',
       `this token allows ${allowance.preloads} preloads, including those that have ended within a day`,
     );
-}
-
-/** A PoP of 0.8.0 could not read the list. */
-export function refuseMd5(
-  { releases, network }: PreloadNeeds,
-  pops: readonly { readonly pop: string; readonly name: string }[],
-): void {
-  const older = pops.filter(
-    ({ pop }) =>
-      network?.profileOf(pop as PopId) &&
-      !releases.parts.streams.speaks(pop as PopId, PRELOAD_LOADING_PROTOCOL),
-  );
-  if (older.length > 0)
-    throw new PresageError('PEER_INCOMPATIBLE', `${namesText(older)} cannot check an MD5`, {
-      remedy: 'Upgrade all PoPs, or list the files with their SHA-256.',
-    });
 }
