@@ -26,7 +26,7 @@ export interface TestCluster {
   meshed(): Promise<void>;
 }
 
-const EXACT_SOURCES = ['--cluster-audit', '0', '--p2p-patience', '10s'];
+const PATIENT = ['--p2p-patience', '10s'];
 /** Flags of the third PoP. Its main thread serves clients, as on a machine with little memory, so a cluster has both kinds. */
 const SMALL_MACHINE = ['--http-threads', '1'];
 
@@ -51,11 +51,8 @@ export async function startCluster(
     readonly links?: Links;
     /** The command that enters the network namespace of a PoP. Peers then connect to `addresses`. */
     readonly launcher?: (index: number) => readonly string[];
-    /**
-     * For a test that counts origin requests, or expects a response from a peer. It turns off the two defaults that ask
-     * the origin by chance: audits, and giving up on a peer that is late on a busy machine.
-     */
-    readonly exactSources?: boolean;
+    /** For a test that counts origin requests, or expects a response from a peer. On a busy machine, a peer can be late. */
+    readonly waitsForPeers?: boolean;
     /** Additional command-line flags of a PoP. */
     readonly flags?: (index: number) => readonly string[];
   },
@@ -132,7 +129,7 @@ export async function startCluster(
         ...['--transfer', `${peerAddressOf(index)}:${transferPorts[index] || (await freePort())}`],
         ...(flags.includes('--http') ? [] : ['--http', `${host}:${await freePort()}`]),
         ...(index === 2 ? SMALL_MACHINE : []),
-        ...(options.exactSources ? EXACT_SOURCES : []),
+        ...(options.waitsForPeers ? PATIENT : []),
         ...['--dns', `${host}:0`, ...flags],
       ],
       (pid) => pids.set(index, pid),

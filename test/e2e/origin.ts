@@ -2,13 +2,14 @@ import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { isAudit } from '../support/audits.ts';
 import { freePort } from '../support/ports.ts';
 import { elapse } from '../support/real-time.ts';
 
 /** An origin that generates bodies from path and version, so that tests can check every byte. */
 export interface TestOrigin {
   readonly url: string;
-  /** Number of requests by path. */
+  /** Number of requests by path, without audits. */
   readonly asked: Map<string, number>;
   /** Number of responses with status 304. */
   notModified: number;
@@ -53,7 +54,7 @@ export async function startOrigin({ sendsDate = true } = {}): Promise<TestOrigin
   const server = createServer(async (request, response) => {
     const path = request.url ?? '/';
     response.sendDate = sendsDate;
-    asked.set(path, (asked.get(path) ?? 0) + 1);
+    if (!isAudit(request)) asked.set(path, (asked.get(path) ?? 0) + 1);
     if (origin.delayMs > 0) await elapse(origin.delayMs, 'slowness');
     if (origin.down) {
       request.socket.destroy();

@@ -2,12 +2,13 @@ import { once } from 'node:events';
 import { createServer, type IncomingHttpHeaders, type OutgoingHttpHeaders } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { isAudit } from './audits.ts';
 import { freePort } from './ports.ts';
 
 export const MIB = 1 << 20;
 const PIECE_BYTES = 64 << 10;
 
-/** An origin that serves files with ranges and conditions, as a web server does. */
+/** An origin that serves files with ranges and conditions, as a web server does. It records no audit. */
 export class FileOrigin {
   readonly requests: IncomingHttpHeaders[] = [];
   /** The bodies that it began to send. */
@@ -32,7 +33,8 @@ export class FileOrigin {
   readonly #files = new Map<string, { body: Buffer; etag: string }>();
   #versions = 0;
   readonly #server = createServer(async ({ url: path = '', method, headers }, response) => {
-    this.requests.push(headers);
+    const isRecorded = !isAudit({ headers });
+    if (isRecorded) this.requests.push(headers);
     await this.onRequest();
     const refusal = this.refuse(headers);
     if (refusal) return void response.writeHead(...refusal).end();
@@ -63,7 +65,7 @@ export class FileOrigin {
     send(range ? 206 : 200, { ...place, 'content-length': end - start });
     if (method === 'HEAD') return void response.end();
     const sent = { path, start, end: this.isStreaming ? start : end };
-    this.sent.push(sent);
+    if (isRecorded) this.sent.push(sent);
     if (!this.isStreaming) return void response.end(body.subarray(start, end));
     while (sent.end < end && !response.destroyed) {
       if (sent.end >= this.stallsAt) return;

@@ -49,7 +49,7 @@ describe('What one client or purge does to the others', () => {
     const cluster = await startCluster(scratch(onTestFinished), 2, {
       origin: await origin.listen(),
       site: 'shield = "off"',
-      exactSources: true,
+      waitsForPeers: true,
     });
     onTestFinished(async () => void (await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')))));
     await cluster.meshed();

@@ -39,7 +39,7 @@ beforeAll(async () => {
     '--http-client-bandwidth',
     '100KiB/s',
   ];
-  cluster = await startCluster(directory, 2, { exactSources: true, origin: origin.url, flags });
+  cluster = await startCluster(directory, 2, { waitsForPeers: true, origin: origin.url, flags });
   pop = cluster.pops[0]!;
   await cluster.meshed();
 });

@@ -26,7 +26,7 @@ beforeAll(async () => {
   origin.sizeOf = (path) => (path === LARGE ? 1_000_000 : 4_000);
   directory = scratch((fn) => cleanups.push(fn));
   cluster = await startCluster(directory, 3, {
-    exactSources: true,
+    waitsForPeers: true,
     origin: origin.url,
     // Only "home" promises a single origin request.
     site: 'shield = "home"\nprivate = true\naccessKeys = ["old"]\nallow = ["pop0", "pop1"]',

@@ -38,7 +38,7 @@ let secure: Daemon;
 beforeAll(async () => {
   writeFileSync(pem, `${ONE.certificate}\n${ONE.key}`, { mode: 0o600 });
   const cluster = await startCluster(directory, 2, {
-    exactSources: true,
+    waitsForPeers: true,
     origin: origin.url,
     flags: (index) => [
       ...['--metrics', targets[index] ?? '', '--traces-endpoint', collector.url, '--traces-sample', '0'],
@@ -95,9 +95,10 @@ describe('Metrics', () => {
       expect(await metric(pop, 'http_response_bytes_total', '2xx')).toBe(2_000);
       expect(await metric(pop, 'http_request_duration_seconds_bucket', '+Inf')).toBe(21);
     }
-    const fetched =
+    const fetched = async () =>
       (await metric(plain, 'origin_bytes_total')) + (await metric(secure, 'origin_bytes_total'));
-    expect(fetched).toBe(100 * origin.seen.length);
+    // An audit may still be arriving.
+    await expect.poll(async () => (await fetched()) - 100 * origin.seen.length).toBe(0);
   });
 
   it('count DNS responses by site, also from threads', async () => {

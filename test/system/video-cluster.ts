@@ -35,7 +35,7 @@ export async function withCluster<T>(
   const origin = new FileOrigin();
   const originUrl = await origin.listen(originHost);
   const cluster = await startCluster(directory, count, {
-    exactSources: true,
+    waitsForPeers: true,
     origin: originUrl,
     epoch: '10m',
     founders: false,

@@ -6,7 +6,7 @@ import { bodyOf, startOrigin } from '../e2e/origin.ts';
 describe('A write to a URL that no PoP is known to store', () => {
   it('reaches its holder, although its PoP is killed right after the response', async () => {
     const origin = await startOrigin();
-    const options = { origin: origin.url, running: 1, exactSources: true };
+    const options = { origin: origin.url, running: 1, waitsForPeers: true };
     const { pops, restart } = await startCluster(scratch(onTestFinished), 2, options);
     onTestFinished(async () => {
       await Promise.all([...pops.map((pop) => pop.stop('SIGKILL')), origin.close()]);

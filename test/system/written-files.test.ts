@@ -50,7 +50,7 @@ it.each(IS_LONG ? [0, 1] : [0])('nor does a cluster, if the write goes through P
   const { url, store, write } = await begin();
   const { pops, restart, meshed } = await startCluster(scratch(onTestFinished), 2, {
     origin: url,
-    exactSources: true,
+    waitsForPeers: true,
   });
   onTestFinished(async () => void (await Promise.all(pops.map((pop) => pop.stop('SIGKILL')))));
   await meshed();

@@ -8,7 +8,7 @@ import { actsInOwnName, followsTo } from '../../../protocol/sites/origins.ts';
 import { cacheControlOf, markPrivate, OTHER_CACHE_CONTROL } from '../semantics/cache-control.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { LOOP_FIELD } from '../semantics/loops.ts';
-import { NARROWING } from '../semantics/request-fields.ts';
+import { NARROWING, PURPOSE_FIELD } from '../semantics/request-fields.ts';
 import { SURROGATE_KEY_FIELDS } from '../semantics/surrogate-keys.ts';
 import { type Attempt, isRepeatable, type Routed, type Send } from './attempt.ts';
 import { discard } from './bodies.ts';
@@ -20,7 +20,15 @@ const HOPS_MAX = 5;
 const REMEMBERED_MS = 60_000;
 const REMEMBERED_MAX = 1_024;
 /** The only request headers that another host gets, besides `NARROWING`. Any other may be a credential. */
-const ANONYMOUS = new Set(['accept', 'accept-encoding', 'user-agent', 'sec-purpose', 'via', LOOP_FIELD]);
+const ANONYMOUS = new Set([
+  'accept',
+  'accept-encoding',
+  'user-agent',
+  'sec-purpose',
+  PURPOSE_FIELD,
+  'via',
+  LOOP_FIELD,
+]);
 /** Response headers with which another host could affect the whole site. */
 export const OF_HOST: ReadonlySet<string> = new Set([
   'alt-svc',

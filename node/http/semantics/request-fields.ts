@@ -56,6 +56,8 @@ const CLIENT_LOCATION = Object.entries({
 }).flatMap(([prefix, names]) => names.split(' ').map((name) => prefix + name));
 /** Headers between a PoP and the cache in front of it. */
 const FRONT = ['presage-front', 'presage-key', 'presage-recall'];
+/** The header that marks an audit. Unlike other requests that no client has sent, one may need all headers of a client. */
+export const PURPOSE_FIELD = 'presage-purpose';
 /** Request headers that the PoP replaces, or that must not reach the origin. */
 const DROPPED = new Set([
   'host',
@@ -66,6 +68,7 @@ const DROPPED = new Set([
   ...CLIENT_ADDRESS,
   ...CLIENT_LOCATION,
   ...FRONT,
+  PURPOSE_FIELD,
 ]);
 /** Headers that turn a request into one with another method. */
 const METHOD_OVERRIDES = new Set(['x-http-method', 'x-http-method-override', 'x-method-override']);

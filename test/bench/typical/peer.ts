@@ -21,13 +21,22 @@ export async function withPeer<T>(
   const { certificate, key } = await certificates(directory);
   await mkdir(join(directory, kind));
   const cluster = await startCluster(join(directory, kind), 2, {
-    exactSources: true,
+    waitsForPeers: true,
     origin,
     // A long epoch prevents copies because of demand.
     epoch: '10m',
     founders: false,
     site: SITES[kind],
-    flags: () => ['--http-tls-certificate', certificate, '--http-tls-key', key, '--http-threads', '1'],
+    flags: () => [
+      '--http-tls-certificate',
+      certificate,
+      '--http-tls-key',
+      key,
+      '--http-threads',
+      '1',
+      '--cluster-audit',
+      '0',
+    ],
   });
   try {
     await cluster.meshed();

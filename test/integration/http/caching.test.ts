@@ -357,6 +357,7 @@ describe('Origin requests', () => {
     const headers = {
       'x-forwarded-host': 'evil.example',
       'x-original-url': '/admin',
+      'presage-purpose': 'audit',
       forwarded: 'for=1.2.3.4',
       'if-none-match': '"zzz"',
       'x-request-id': 'kept',
@@ -368,7 +369,7 @@ describe('Origin requests', () => {
       'x-forwarded-host': `127.0.0.1:${under.port}`,
       'x-request-id': 'kept',
     });
-    for (const name of ['x-original-url', 'forwarded', 'if-none-match'])
+    for (const name of ['x-original-url', 'presage-purpose', 'forwarded', 'if-none-match'])
       expect(seen?.headers).not.toHaveProperty(name);
   });
 });

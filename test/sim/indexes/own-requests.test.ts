@@ -112,6 +112,7 @@ describe('An own request asks as the clients do', () => {
     await read(1, '/a', {});
     await world.pass(2);
     expectGermanOwnRequests();
+    expect(world.seen.map(({ headers }) => headers.get('presage-purpose'))).toEqual([undefined, 'audit']);
   });
 
   it.each([

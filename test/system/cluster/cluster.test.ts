@@ -15,7 +15,7 @@ beforeAll(async () => {
   cluster = await startCluster(
     scratch((fn) => cleanups.push(fn)),
     3,
-    { exactSources: true, origin: origin.url, site: 'warm = false\nshield = "home"' },
+    { waitsForPeers: true, origin: origin.url, site: 'warm = false\nshield = "home"' },
   );
   await cluster.meshed();
 });

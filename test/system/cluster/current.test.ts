@@ -2,6 +2,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { startCluster } from '../../e2e/cluster.ts';
 import { http, scratch, until } from '../../e2e/daemon.ts';
 import { startOrigin } from '../../integration/http/origin.ts';
+import { isAudit } from '../../support/audits.ts';
 import { elapse } from '../../support/real-time.ts';
 import { type ServedFile, serveFile } from '../../support/served-file.ts';
 
@@ -18,7 +19,7 @@ async function start(files: Record<string, ServedFile>, site: string) {
   const cluster = await startCluster(scratch(onTestFinished), 3, {
     origin: origin.url,
     site,
-    exactSources: true,
+    waitsForPeers: true,
     flags: () => ['--http-trusted', '127.0.0.1/32'],
   });
   onTestFinished(async () => {
@@ -31,7 +32,7 @@ async function start(files: Record<string, ServedFile>, site: string) {
     http({ url: pop(index).ready.http + path, method, headers: { host: 'www.test', ...more } });
   const isHit = async (index: number, path: string) =>
     /; hit(?!.*storing)/.test(String((await get(index, path)).headers['cache-status']));
-  const asked = (path: string) => origin.seen.filter(({ url }) => url === path);
+  const asked = (path: string) => origin.seen.filter((one) => one.url === path && !isAudit(one));
   return { origin, cluster, pop, get, isHit, asked };
 }
 

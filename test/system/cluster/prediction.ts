@@ -123,7 +123,7 @@ export async function measureAndPredict() {
     scratch((cleanup) => cleanups.push(cleanup)),
     POPS,
     {
-      exactSources: true,
+      waitsForPeers: true,
       origin: origin.url,
       flags: () => [
         ...['--clock-speed', `${SPEED}`, '--clock-offset', `${(1 - SPEED) * Date.now()}ms`],

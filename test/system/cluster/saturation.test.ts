@@ -2,6 +2,7 @@ import { createServer } from 'node:http';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { http } from '../../e2e/daemon.ts';
+import { isAudit } from '../../support/audits.ts';
 import { elapse } from '../../support/real-time.ts';
 import { Stage } from '../real/stage.ts';
 
@@ -15,9 +16,9 @@ describe('A crowd at two PoPs', () => {
   let requests = 0;
 
   beforeAll(async () => {
-    const origin = createServer(async (_, response) => {
+    const origin = createServer(async (request, response) => {
       const { process } = cluster.pops[stalled]!;
-      if (++requests === 1) {
+      if (!isAudit(request) && ++requests === 1) {
         // The other clients join in the meantime.
         await elapse(100, 'slowness');
         process.kill('SIGSTOP');
@@ -29,7 +30,7 @@ describe('A crowd at two PoPs', () => {
       origin: `http://127.0.0.1:${await stage.listen(origin)}`,
       site: 'shield = "home"',
       founders: false,
-      exactSources: true,
+      waitsForPeers: true,
     });
     stage.defer(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
     await cluster.meshed();

@@ -11,6 +11,7 @@ import { mean, sum } from '../../bench/statistics.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { scratch } from '../../e2e/daemon.ts';
 import { bodyOf } from '../../e2e/origin.ts';
+import { isAudit } from '../../support/audits.ts';
 import { freePort } from '../../support/ports.ts';
 import { elapse } from '../../support/real-time.ts';
 import { measuredLayout } from './prediction.ts';
@@ -40,7 +41,7 @@ async function startVideoOrigin() {
     const due = elapse(ORIGIN_MS, 'slowness');
     const body = bodyOf(url, 1, end);
     await due;
-    sent.push(end - start);
+    if (!isAudit({ headers })) sent.push(end - start);
     response.writeHead(headers.range ? 206 : 200, {
       'accept-ranges': 'bytes',
       'cache-control': 'public, max-age=86400',
@@ -101,7 +102,7 @@ export async function measureAndPredictVideos() {
     scratch((cleanup) => cleanups.push(cleanup)),
     POPS,
     {
-      exactSources: true,
+      waitsForPeers: true,
       origin: origin.url,
       flags: () => [
         ...['--clock-speed', `${SPEED}`, '--clock-offset', `${(1 - SPEED) * Date.now()}ms`],

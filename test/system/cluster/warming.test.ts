@@ -9,6 +9,7 @@ import { startCluster } from '../../e2e/cluster.ts';
 import { type Daemon, http, scratch, startDaemon, until } from '../../e2e/daemon.ts';
 import { bodyOf } from '../../e2e/origin.ts';
 import { resolve } from '../../e2e/resolver.ts';
+import { isAudit } from '../../support/audits.ts';
 import { freePort } from '../../support/ports.ts';
 import { IS_LONG } from '../../support/programs.ts';
 
@@ -35,7 +36,7 @@ async function startOrigin() {
       return headers['if-none-match'] === etag ? 304 : first ? 206 : 200;
     };
     const status = statusOf();
-    if (headers['sec-purpose']) origin.madeUp.push({ path, status });
+    if (headers['sec-purpose'] && !isAudit({ headers })) origin.madeUp.push({ path, status });
     if (status >= 400) return void response.writeHead(status).end();
     const language = path === VARIED ? (headers['accept-language'] ?? '') : '';
     response.writeHead(status, {
@@ -88,7 +89,7 @@ describe('Warming', () => {
     async () => {
       const origin = await startOrigin();
       const cluster = await startCluster(scratch(onTestFinished), 3, {
-        exactSources: true,
+        waitsForPeers: true,
         origin: origin.url,
         addresses: ADDRESSES,
         running: 2,

@@ -31,7 +31,7 @@ async function start(site: string, respond: (response: ServerResponse) => void) 
     site: `warm = false\n${site}`,
     founders: false,
     links,
-    exactSources: true,
+    waitsForPeers: true,
     flags: () => ['--http-grace', '2m', '--http-idle-timeout', '3m'],
   });
   stage.defer(async () => {

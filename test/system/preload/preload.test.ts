@@ -34,7 +34,7 @@ const get = (index: number, name: string) =>
 beforeAll(async () => {
   const url = await origin.listen();
   cluster = await startCluster(directory, 3, {
-    exactSources: true,
+    waitsForPeers: true,
     origin: url,
     founders: false,
     // Copies for demand would request files of their own accord.

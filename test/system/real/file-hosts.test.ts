@@ -70,7 +70,7 @@ describe.runIf(installed(PIP, 'uv', 'cargo', 'zip'))('An index with its files at
       origin: index.origin,
       site: `preset = "pypi"\n${common}\n[[sites]]\n${crates}\npreset = "cargo"\n${common}`,
       charter: (toml) => toml.replace('hosts = ["*"]', 'hosts = ["pypi.test"]'),
-      exactSources: true,
+      waitsForPeers: true,
     });
     stage.defer(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
     await cluster.meshed();

@@ -4,6 +4,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { http, until } from '../../e2e/daemon.ts';
+import { isAudit } from '../../support/audits.ts';
 import { presage } from '../../support/command.ts';
 import { ROOT } from '../../support/package.ts';
 import { installed } from '../../support/programs.ts';
@@ -80,7 +81,7 @@ describe.runIf(installed(...NEEDS))(
         origin: urlOf('debian'),
         epoch: '2s',
         charter: (toml) => toml.replace(/\[\[sites\]\].*/s, example()),
-        exactSources: true,
+        waitsForPeers: true,
         flags: () => ['--proxy-url', squid.url],
       });
       stage.defer(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
@@ -106,12 +107,12 @@ describe.runIf(installed(...NEEDS))(
       return files.flat().join('\n');
     }
 
-    /** Returns the requests that the origins have got since the last call, without the checks of watched indexes. */
+    /** Returns the requests that the origins have got since the last call, without audits and the checks of watched indexes. */
     const news = (): string[] =>
       SERVERS.flatMap((name) =>
         relays[name].requests
           .splice(0)
-          .filter((request) => !isCheck(request))
+          .filter((request) => !isCheck(request) && !isAudit(request))
           .map(({ method, response, target }) => `${name} ${method} ${response?.status} ${target}`),
       );
     const packagesIn = (requests: readonly string[]) => requests.filter((line) => PACKAGE.test(line));

@@ -92,7 +92,7 @@ describe.runIf(installed('tinyproxy', 'openssl'))('two PoPs behind Tinyproxy', {
     ];
     cluster = await startCluster(stage.folder('cluster'), 2, {
       origin: `http://far.test:${storage}`,
-      exactSources: true,
+      waitsForPeers: true,
       founders: false,
       charter: (toml) => toml + sites.join(''),
       flags: (index) => [

@@ -2,6 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { http } from '../../e2e/daemon.ts';
+import { isAudit } from '../../support/audits.ts';
 import { IS_LONG, installed } from '../../support/programs.ts';
 import { elapse } from '../../support/real-time.ts';
 import {
@@ -77,10 +78,10 @@ describe.runIf(installed(...REGISTRY_PROGRAMS, ...S3_PROGRAMS, 'htpasswd'))(
     /** Returns the hashes that PoPs have downloaded from the bucket. Only the registry's own requests are not presigned. */
     const downloads = () =>
       bucket.requests
-        .filter(({ method, target }) => method === 'GET' && target.includes('X-Amz-Signature'))
+        .filter((one) => one.method === 'GET' && one.target.includes('X-Amz-Signature') && !isAudit(one))
         .map(({ target }) => /[0-9a-f]{64}/.exec(target)?.[0]);
     const basic = (login: string) => ({ authorization: `Basic ${btoa(login)}` });
-    /** Expects that an audit or a late peer explains each further fetch. */
+    /** Expects that a late peer explains each further fetch. */
     const expectRepeats = (fetches: number, before: number) =>
       expect.poll(() => site.repeats()).toBeGreaterThanOrEqual(before + fetches);
     let visitor: Relay;
@@ -99,7 +100,8 @@ describe.runIf(installed(...REGISTRY_PROGRAMS, ...S3_PROGRAMS, 'htpasswd'))(
         expect(await skopeo(stage, visitor.host, login).pull(NAME)).toEqual(image.hashes);
         const fetched = site.origin.requests
           .slice(length)
-          .filter((request) => request.method !== 'HEAD' && request.target !== '/v2/' && !isCheck(request));
+          .filter((request) => request.method !== 'HEAD' && request.target !== '/v2/')
+          .filter((request) => !isCheck(request) && !isAudit(request));
         await expectRepeats(fetched.length, before);
       }
       // All but the manifest are blobs.

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import { isAudit } from '../../support/audits.ts';
 import { freePort } from '../../support/ports.ts';
 import { elapse } from '../../support/real-time.ts';
 import type { Stage } from './stage.ts';
@@ -23,7 +24,7 @@ export type Relayed = SeenRequest & { readonly route: Route };
 /** A TCP relay that records HTTP/1.1 requests and responses. It changes no byte, so pipelines and signatures survive. */
 export class Relay {
   readonly requests: Relayed[] = [];
-  /** Bytes from the server, with headers. */
+  /** Bytes from the server, with headers, and without those for audits. */
   received = 0;
   /** Applies to new connections. */
   route: Route;
@@ -71,11 +72,15 @@ export class Relay {
       allowHalfOpen: true,
       noDelay: true,
     });
-    const tap = new Tap((request) => this.requests.push(Object.assign(request, { route })));
+    let isForAudit = false;
+    const tap = new Tap((request) => {
+      isForAudit = isAudit(request);
+      this.requests.push(Object.assign(request, { route }));
+    });
     client.on('data', (bytes: Buffer) => tap.fromClient(bytes));
     server.on('end', () => tap.fromServer(null));
     server.on('data', (bytes: Buffer) => {
-      this.received += bytes.length;
+      if (!isForAudit) this.received += bytes.length;
       tap.fromServer(bytes);
     });
     const connectedAt = performance.now() + roundTripMs;

@@ -3,6 +3,7 @@ import { METHODS, type Result } from '../../../node/admin/rpc/methods/methods.ts
 import { SPREAD_MS } from '../../../protocol/sites/periods.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { type Daemon, until } from '../../e2e/daemon.ts';
+import { isAudit } from '../../support/audits.ts';
 import { parseMetrics, scrape } from '../../support/prometheus-text.ts';
 import { elapse } from '../../support/real-time.ts';
 import { isMarked, pathOf } from './harness/messages.ts';
@@ -21,7 +22,7 @@ export interface SiteOptions {
   /** Default: the charter's default. With a short epoch, a test sees sooner what the cluster requests on its own. */
   readonly epoch?: string;
   /** See `startCluster`. */
-  readonly exactSources?: boolean;
+  readonly waitsForPeers?: boolean;
   /** Further flags of each PoP. */
   readonly flags?: readonly string[];
   /** Further flags of one PoP. */
@@ -104,12 +105,12 @@ export class Site {
   }
 
   static async start(stage: Stage, options: SiteOptions): Promise<Site> {
-    const { port, roundTripMs = 0, pops = 2, toml = '', epoch, flags = [], exactSources = false } = options;
+    const { port, roundTripMs = 0, pops = 2, toml = '', epoch, flags = [], waitsForPeers = false } = options;
     const origin = await Relay.start(stage, { port, roundTripMs });
     const cluster = await startCluster(stage.folder('cluster'), pops, {
       origin: origin.url,
       site: toml,
-      exactSources,
+      waitsForPeers,
       charter: (text) => text.replace(/^epoch = .*\nhorizon = .*\n/, epoch ? `epoch = "${epoch}"\n` : ''),
       flags: (pop) => [...flags, ...(options.flagsOf?.(pop) ?? [])],
     });
@@ -134,22 +135,19 @@ export class Site {
     visitor.route = { ...visitor.route, port: httpPortOf(this.cluster.pops[pop]) };
   }
 
-  /** Returns the number of fetches that the PoPs have repeated by chance: in an audit, or because a peer or parent was late. */
+  /** Returns the number of fetches that the PoPs have repeated because a peer or parent was late. */
   repeats(): Promise<number> {
-    return totalOf(
-      this.cluster.pops,
-      /^audits_total\{|^(pull_failures|shielded_requests)_total\{.*"PEER_TIMEOUT"/,
-    );
+    return totalOf(this.cluster.pops, /^(pull_failures|shielded_requests)_total\{.*"PEER_TIMEOUT"/);
   }
 
   /**
-   * Returns the requests at the origin since a moment, without `repeats`. These look like any other repeated fetch, so
+   * Returns the requests at the origin since a moment, without audits and `repeats`. The latter look like any other repeated fetch, so
    * only as many are left out as the PoPs report.
    */
   async fetches(since = { requests: 0, repeats: 0 }): Promise<Relayed[]> {
     const count = (await this.repeats()) - since.repeats;
     const { requests } = this.origin;
-    const recent = requests.slice(since.requests);
+    const recent = requests.slice(since.requests).filter((one) => !isAudit(one));
     const isRepeat = (one: Relayed) =>
       one.method === 'GET' &&
       !isCheck(one) &&
@@ -177,7 +175,7 @@ export class Site {
 
   /**
    * Counts the requests that `work` causes, including those that the PoPs send on their own soon afterwards. The checks
-   * of watched indexes follow a schedule, so they do not count. Nor do `repeats`, or the one 304 with which the origin
+   * of watched indexes follow a schedule, so they do not count. Nor do audits, `repeats`, or the one 304 with which the origin
    * confirms a preset's file for other addresses, whenever an epoch first replicates it.
    */
   async count(work: () => Promise<unknown>): Promise<Run> {

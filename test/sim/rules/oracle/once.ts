@@ -1,3 +1,4 @@
+import { isAudit } from '../../../support/audits.ts';
 import {
   type Arrival,
   EXCHANGE_ID,
@@ -119,7 +120,7 @@ export const mayMeetPurge = ({ request, resource, endedAt }: Exchange, evidence:
 function isAuditByClient(arrival: Arrival, evidence: Evidence): boolean {
   const { request, response, resource, sentAt } = arrival;
   const exchange = evidence.exchangesFor(resource).find(({ id }) => id === request.headers[EXCHANGE_ID]);
-  if (!exchange || !response || evidence.lifetimeOf(arrival) === 0) return false;
+  if (!isAudit(request) || !exchange || !response || evidence.lifetimeOf(arrival) === 0) return false;
   if ('if-range' in request.headers)
     return sentAt >= exchange.endedAt && sentAt <= exchange.endedAt + TRAVEL_MS;
   // The audit of a variant may wait long for its turn among the background requests.

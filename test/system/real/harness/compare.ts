@@ -208,10 +208,9 @@ export function compare(all: readonly Program[]): void {
           expect
             .soft(faults.length, [`${mode} ${site.toml}`, ...faults.slice(0, 20), 'faults'].join('\n'))
             .toBe(0);
-          // An audit draws one in a hundred replicas. It looks like any background request, so one of these is allowed.
           expect
             .soft(
-              repeated.origin - Math.min(1, repeated.background),
+              repeated.origin,
               `${mode}: a second visit adds load (${repeated.background} in the background)`,
             )
             .toBeLessThanOrEqual(repeated.clients);

@@ -1,4 +1,5 @@
 import { inspect, isDeepStrictEqual } from 'node:util';
+import { isAudit } from '../../../support/audits.ts';
 import { elapse } from '../../../support/real-time.ts';
 import { Reader } from '../programs/browsers.ts';
 import { isCheck, type Relay, type Route } from '../relay.ts';
@@ -98,7 +99,8 @@ export class Run {
 
   /** Takes a step twice, and counts the requests of the second. It must only read, without a cache of its own. */
   async twice(name: string, user: User, work: Work): Promise<void> {
-    const atOrigin = () => this.#comparison?.origin.requests.filter((request) => !isCheck(request)) ?? [];
+    const atOrigin = () =>
+      this.#comparison?.origin.requests.filter((request) => !isCheck(request) && !isAudit(request)) ?? [];
     const counts = () => ({
       origin: atOrigin().length,
       background: atOrigin().filter(isMarked).length,

@@ -2,6 +2,7 @@ import { hash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { join, relative } from 'node:path';
+import { isAudit } from '../../../support/audits.ts';
 import { modelProgram } from '../../../support/programs.ts';
 import type { Stage } from '../stage.ts';
 
@@ -88,7 +89,8 @@ export class Hub {
     const body = this.#large.get(path.slice(1));
     const [, first, last] = /^bytes=(\d+)-(\d*)$/.exec(headers.range ?? '') ?? [];
     const part = body?.subarray(Number(first ?? 0), last ? Number(last) + 1 : undefined);
-    this.downloads.push({ path, bytes: method === 'GET' ? (part?.length ?? 0) : 0 });
+    if (!isAudit({ headers }))
+      this.downloads.push({ path, bytes: method === 'GET' ? (part?.length ?? 0) : 0 });
     if (!body || !part) return void response.writeHead(404).end();
     response.writeHead(first ? 206 : 200, {
       etag: `"${path.slice(1, 33)}"`,

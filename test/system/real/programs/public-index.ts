@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
+import { isAudit } from '../../../support/audits.ts';
 import { contentOf, hashOf } from '../scenarios/repository.ts';
 import { type Stage, writeFiles } from '../stage.ts';
 
@@ -19,7 +20,7 @@ interface Wheel {
  * as the public ones do.
  */
 export class PublicIndex {
-  /** Each request, as `index 200 /simple/app/` or `files 200 /packages/…`. */
+  /** Each request but audits, as `index 200 /simple/app/` or `files 200 /packages/…`. */
   readonly log: string[] = [];
   /** The headers of the requests to the file host. */
   readonly fileHeaders: IncomingMessage['headers'][] = [];
@@ -116,7 +117,7 @@ export class PublicIndex {
   ): void {
     const etag = `"${hashOf(body ?? '').slice(0, 16)}"`;
     const status = body === undefined ? 404 : headers['if-none-match'] === etag ? 304 : 200;
-    this.log.push(`${server} ${status} ${url}`);
+    if (!isAudit({ headers })) this.log.push(`${server} ${status} ${url}`);
     if (status === 200) response.setHeader('content-length', Buffer.byteLength(body ?? ''));
     response
       .writeHead(status, status === 404 ? {} : { ...fields, etag })

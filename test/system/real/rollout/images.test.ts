@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { http } from '../../../e2e/daemon.ts';
+import { isAudit } from '../../../support/audits.ts';
 import { installed } from '../../../support/programs.ts';
 import { buildImage, REGISTRY_PROGRAMS, skopeo, startRegistry } from '../programs/registry.ts';
 import { Stage } from '../stage.ts';
@@ -39,7 +40,7 @@ describe.runIf(installed(...REGISTRY_PROGRAMS, 'curl'))('A pipeline that ships a
     expect(await pulls('team/tool:v1')).toEqual([image.hashes, image.hashes, image.hashes]);
     const blobs = pipeline.site.origin.requests
       .slice(before)
-      .filter(({ target }) => target.includes('/blobs/'));
+      .filter((one) => one.target.includes('/blobs/') && !isAudit(one));
     expect(blobs).toEqual([]);
   }, 120_000);
 

@@ -29,8 +29,7 @@ export class Pipeline {
     const api = `127.0.0.1:${await freePort()}`;
     const site = await Site.start(stage, {
       pops: 3,
-      // These tests count the origin's bytes, to which an audit would add a slice by chance.
-      exactSources: true,
+      waitsForPeers: true,
       ...options,
       flagsOf: (pop) => (pop === 1 ? ['--purge-listen', api] : []),
     });
