@@ -225,8 +225,7 @@ export class Prober {
       const origins = mainOriginsOf(site).join();
       if (!attempts.has(origins) && left[state?.isSettled ? 'settled' : 'unsettled']-- <= 0) continue;
       const failedAt = this.#probes.originFailedAt(site);
-      const attempt = attempts.get(origins) ?? this.#probes.origin(site);
-      attempts.set(origins, attempt);
+      const attempt = attempts.getOrInsertComputed(origins, () => this.#probes.origin(site));
       this.#context.pipe(attempt, (isReached) => isReached && this.#excused.set(site.id, failedAt));
       this.#await(subject, attempt, { what: 'origin', site: site.id });
     }

@@ -1,5 +1,4 @@
 import type { Key16, RegionId } from '../../protocol/core/ids.ts';
-import { getOrCreate } from '../../protocol/core/maps.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 
 /** Number of recent windows. Forecasts are scored two windows later, or more if decisions are late. */
@@ -39,13 +38,13 @@ export class RecentDemand {
     if (!(to > from)) return;
     this.#summed = { from: Number.NaN, to: Number.NaN };
     const name = `${from} ${to}`;
-    const span = getOrCreate(this.#spans, name, () => {
+    const span = this.#spans.getOrInsertComputed(name, () => {
       if (this.#spans.size >= SPANS_MAX) this.#dropOldest();
       return { from, to, cells: 0, counts: new Map() };
     });
     for (const { key16, regions } of resources) {
       for (const { region, count } of regions) {
-        const counts = getOrCreate(span.counts, region, () => new Map());
+        const counts = span.counts.getOrInsertComputed(region, () => new Map());
         const known = counts.get(key16);
         counts.set(key16, (known ?? 0) + count * share);
         if (known !== undefined) continue;
@@ -80,7 +79,7 @@ export class RecentDemand {
       if (overlap <= 0) continue;
       const share = (1000 * overlap) / (span.to - span.from);
       for (const [region, counts] of span.counts) {
-        const sums = getOrCreate(this.#sums, region, () => new Map());
+        const sums = this.#sums.getOrInsertComputed(region, () => new Map());
         for (const [key16, count] of counts) sums.set(key16, (sums.get(key16) ?? 0) + count * share);
       }
     }

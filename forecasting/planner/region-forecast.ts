@@ -1,6 +1,5 @@
 import type { ProposedRegion, ProposedResource } from '../../protocol/consensus/decision/proposal.ts';
 import type { Key16, RegionId, SiteId } from '../../protocol/core/ids.ts';
-import { getOrCreate } from '../../protocol/core/maps.ts';
 import { byBytes } from '../../protocol/core/math/integers.ts';
 import { sizeClassOf } from '../../protocol/core/math/size-class.ts';
 import type { DemandForecast } from '../demand/history.ts';
@@ -25,7 +24,7 @@ export function proposedResources(
     const share = shareOf(one.key16);
     const mean = Math.floor(one.forecast.mean * share);
     if (mean <= 0) continue;
-    const { regions } = getOrCreate(resources, one.key16, () => ({ first: one, regions: [] }));
+    const { regions } = resources.getOrInsertComputed(one.key16, () => ({ first: one, regions: [] }));
     regions.push({ region: one.region, next: Math.floor(one.forecast.next * share), mean, observed: 0 });
   }
   return [...resources.values()].map(({ first: { key16, site, size }, regions }) => ({

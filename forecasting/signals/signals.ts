@@ -1,6 +1,5 @@
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import type { Key16, RegionId, SiteId } from '../../protocol/core/ids.ts';
-import { getOrCreate } from '../../protocol/core/maps.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 import type { DemandForecast, DemandRequest } from '../demand/history.ts';
 import { countQuantile } from '../series/count-quantile.ts';
@@ -135,7 +134,7 @@ export class Signals {
     });
     this.#evaluationsOf.set(source, open + 1);
     for (const one of evaluations)
-      getOrCreate(this.#evaluationsBySeries, one.series, () => new Set<RegionEvaluation>()).add(one);
+      this.#evaluationsBySeries.getOrInsertComputed(one.series, () => new Set<RegionEvaluation>()).add(one);
     return true;
   }
 

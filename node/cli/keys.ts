@@ -196,7 +196,6 @@ function zoneCommand(command: Command, print: Print): void {
 async function show(path: string, directory: string): Promise<Record<string, unknown>> {
   const text = await readText(path, 'the file');
   const label = /-----BEGIN (PRESAGE )?([A-Z ]+)-----/.exec(text)?.[2];
-  const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex');
   if (text.includes('PRESAGE DELEGATION')) {
     const { cluster, name, key, expiry } = delegationIn(text, path);
     return { kind: 'charter key', cluster: cluster.name, name, key, expiry: new Date(expiry).toISOString() };
@@ -204,11 +203,11 @@ async function show(path: string, directory: string): Promise<Record<string, unk
   switch (label) {
     case 'PRIVATE KEY': {
       const key = await readPrivateKey(path, 'the key');
-      return { kind: 'private key', pop: popIdOf(key), publicKey: hex(rawPublicKey(key)) };
+      return { kind: 'private key', pop: popIdOf(key), publicKey: rawPublicKey(key).toHex() };
     }
     case 'CLUSTER': {
       const { cluster, genesis } = clusterIn(text, path);
-      return { kind: 'cluster', ...cluster, operatorKey: hex(cluster.operatorKey), genesis };
+      return { kind: 'cluster', ...cluster, operatorKey: cluster.operatorKey.toHex(), genesis };
     }
     case 'CERTIFICATE': {
       const { cluster, certificate } = decodeCertificateFile(text, path);

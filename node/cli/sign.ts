@@ -130,7 +130,7 @@ async function signingKey(site: Site, options: SignOptions, cwd: string): Promis
 
 const secretOf = (key: SigningKey): string =>
   'secret' in key
-    ? Buffer.from(key.secret).toString('hex')
+    ? key.secret.toHex()
     : key.privateKey.export({ format: 'pem', type: 'pkcs8' }).toString().trim();
 
 function keyOf({ id, private: isPrivate, accessKeys = [] }: Site, wanted: string | undefined): AccessKey {

@@ -14,15 +14,13 @@ export const FIRST_ACCESS_KEY = '1';
 
 type Table = Record<string, unknown>;
 
-const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
-
 const marked = (start: Uint8Array): string =>
-  (hex(start) + hash('sha256', `presage/chosen-secret/1 ${hex(start)}`)).slice(0, 64);
+  (start.toHex() + hash('sha256', `presage/chosen-secret/1 ${start.toHex()}`)).slice(0, 64);
 
 /** Returns the secret of a site if a charter key has chosen it. */
 export function chosenSecretOf(charter: Charter | undefined, site: string): Uint8Array | undefined {
   const secret = charter?.sites.find(({ id }) => id === site)?.secret;
-  return secret && marked(secret.subarray(0, CHOSEN_BYTES)) === hex(secret) ? secret : undefined;
+  return secret && marked(secret.subarray(0, CHOSEN_BYTES)) === secret.toHex() ? secret : undefined;
 }
 
 /**
@@ -65,7 +63,7 @@ function withKnownSecrets(table: Table, known: readonly Charter[], fresh?: NewSe
   );
   const sites = table.sites.map((site: Table) => {
     const versions = earlier.get(site.id) ?? [];
-    const secret = versions[0] ? hex(versions[0].secret) : fresh?.site(String(site.id));
+    const secret = versions[0]?.secret.toHex() ?? fresh?.site(String(site.id));
     if (secret === undefined) return site;
     const { accessKeys = [FIRST_ACCESS_KEY] } = site;
     if (site.private !== true || !Array.isArray(accessKeys)) return { secret, ...site };
@@ -83,5 +81,7 @@ function accessKeyOf(id: string, versions: readonly Site[]): object | undefined 
   const key = versions
     .flatMap((one): readonly AccessKey[] => one.accessKeys ?? [])
     .find((one) => one.id === id);
-  return key && ('secret' in key ? { id, secret: hex(key.secret) } : { id, publicKey: hex(key.publicKey) });
+  return (
+    key && ('secret' in key ? { id, secret: key.secret.toHex() } : { id, publicKey: key.publicKey.toHex() })
+  );
 }

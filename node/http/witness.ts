@@ -3,7 +3,6 @@ import { SiteEvidence } from '../../protocol/admin/monitoring/site-evidence.ts';
 import { SITES_MAX } from '../../protocol/cluster/charter/features.ts';
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import type { ErrorCode } from '../../protocol/core/errors.ts';
-import { getOrCreate } from '../../protocol/core/maps.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Client } from './admission/client.ts';
 import { type CountedRequest, isPrivate } from './admission/request.ts';
@@ -104,6 +103,6 @@ export class SiteObserver {
   }
 
   #evidenceOf(site: string): SiteEvidence {
-    return getOrCreate(this.sites, site, () => new SiteEvidence());
+    return this.sites.getOrInsertComputed(site, () => new SiteEvidence());
   }
 }

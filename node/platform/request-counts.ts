@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../protocol/core/maps.ts';
 import { Histogram } from './histogram.ts';
 
 /** The requests of one site that had the same outcome. */
@@ -34,7 +33,7 @@ export class RequestCounts {
 
   #begin(site: string, outcome: number): RequestCount {
     const count = { site, outcome, requests: 0, bytes: 0, durations: new Histogram() };
-    getOrCreate(this.#sites, site, () => [])[outcome] = count;
+    this.#sites.getOrInsertComputed(site, () => [])[outcome] = count;
     return count;
   }
 }

@@ -99,7 +99,6 @@ const resolvers = new WeakMap<Io, Resolver>();
 
 /** Returns the resolver of a thread. All its connections share it, whatever their port, their site or their purpose. */
 export function resolverOf(io: Io): Resolver {
-  const resolver = resolvers.get(io) ?? new Resolver(io);
-  resolvers.set(io, resolver);
+  const resolver = resolvers.getOrInsertComputed(io, () => new Resolver(io));
   return resolver;
 }

@@ -1,5 +1,4 @@
 import { SITES_MAX } from '../../protocol/cluster/charter/features.ts';
-import { getOrCreate } from '../../protocol/core/maps.ts';
 import type { Labels } from '../../protocol/core/ports/metrics.ts';
 
 /** Maximum label combinations per metric. Further ones count as `other`, so external input cannot exhaust memory. */
@@ -69,7 +68,7 @@ export class SeriesTable<Value> {
   #add(labels: Labels): MetricSeries<Value> {
     let branch = this.#root;
     for (const name of this.#names)
-      branch = getOrCreate(branch.next, labels[name], () => ({ next: new Map() }));
+      branch = branch.next.getOrInsertComputed(labels[name], () => ({ next: new Map() }));
     branch.series = { labels, value: this.#initial() };
     this.all.push(branch.series);
     return branch.series;

@@ -40,6 +40,16 @@ export class BoundedMap<K, V> {
     return dropped;
   }
 
+  /** Like the method of `Map`. A known key keeps its age. */
+  getOrInsertComputed(key: K, create: () => V): V {
+    let value = this.#entries.get(key);
+    if (value === undefined) {
+      value = create();
+      this.set(key, value);
+    }
+    return value;
+  }
+
   delete(key: K): boolean {
     return this.#entries.delete(key);
   }

@@ -44,9 +44,8 @@ export const isKey16 = (text: string): text is Key16 => KEY16.test(text);
 export const isBlobHash = (text: string): text is BlobHash => BLOB_HASH.test(text);
 export const isRegionId = (text: string): text is RegionId => REGION.test(text);
 
-export const key16FromBytes = (bytes: Uint8Array): Key16 => Buffer.from(bytes).toString('hex') as Key16;
-export const blobHashFromBytes = (bytes: Uint8Array): BlobHash =>
-  Buffer.from(bytes).toString('hex') as BlobHash;
+export const key16FromBytes = (bytes: Uint8Array): Key16 => bytes.toHex() as Key16;
+export const blobHashFromBytes = (bytes: Uint8Array): BlobHash => bytes.toHex() as BlobHash;
 /** Wire form of any hex id (`Key16`, `BlobHash`). */
 export const idBytes = (id: Key16 | BlobHash): Uint8Array => Buffer.from(id, 'hex');
 

@@ -1,6 +1,5 @@
 import ipaddr from 'ipaddr.js';
 import { PresageError } from './errors.ts';
-import { getOrCreate } from './maps.ts';
 import { Trie } from './network-trie.ts';
 
 /** Length of the prefix of `::ffff:192.0.2.1` and of `64:ff9b::192.0.2.1`, bits. */
@@ -48,7 +47,7 @@ export function parseNetwork(cidr: string): IpNetwork {
 export function networkSet(cidrs: readonly string[]): (address: ArrayLike<number>) => boolean {
   const tries = new Map<number, Trie>();
   for (const { bytes, length } of cidrs.map(parseNetwork))
-    getOrCreate(tries, bytes.length, () => new Trie()).add(bytes, length, 0);
+    tries.getOrInsertComputed(bytes.length, () => new Trie()).add(bytes, length, 0);
   return (address) => (tries.get(address.length)?.find(address) ?? -1) >= 0;
 }
 

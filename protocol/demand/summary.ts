@@ -2,7 +2,6 @@ import * as v from 'valibot';
 import { isInFuture, LEAD_MAX_MS } from '../core/clock-steps.ts';
 import { type ErrorCode, PresageError } from '../core/errors.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../core/ids.ts';
-import { getOrCreate } from '../core/maps.ts';
 import { countBits } from '../core/math/integers.ts';
 import { gossipTopic } from '../core/ports/gossip.ts';
 import { DEPTH_MAX } from '../core/slices.ts';
@@ -235,7 +234,8 @@ function cut(summary: Summary, keep: number, pairs: number): Summary {
 function pack(summary: Summary): Value<typeof summaryRow> {
   const regionAt = new Map<RegionId, number>();
   const siteAt = new Map<SiteId, number>();
-  const indexOf = <K>(index: Map<K, number>, key: K): number => getOrCreate(index, key, () => index.size);
+  const indexOf = <K>(index: Map<K, number>, key: K): number =>
+    index.getOrInsertComputed(key, () => index.size);
   const resources = summary.resources.map(
     (r): Value<typeof resource> => [
       r.key16,

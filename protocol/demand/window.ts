@@ -1,6 +1,5 @@
 import { BoundedMap } from '../core/bounded-map.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../core/ids.ts';
-import { getOrCreate } from '../core/maps.ts';
 import { isSizeOfHead } from '../core/slices.ts';
 import { SpaceSaving } from './space-saving.ts';
 import { type Capacities, clientBit, type Summary, type SummaryResource } from './summary.ts';
@@ -148,7 +147,7 @@ export class DemandWindow {
       const certain = count - error;
       if (certain <= 0) continue;
       const key16 = key.slice(0, 32) as Key16;
-      const resource = getOrCreate(byKey, key16, () => ({ ...data, count: 0, regions: [] }));
+      const resource = byKey.getOrInsertComputed(key16, () => ({ ...data, count: 0, regions: [] }));
       if (isSizeOfHead(data.size)) resource.depth = this.#depths.get(key16) ?? 0;
       resource.count += certain;
       resource.size = Math.max(resource.size, data.size);

@@ -171,8 +171,10 @@ export class Families {
     for (const { key16, regions } of summary.resources) {
       const file = this.#members.get(key16)?.file;
       if (!file) continue;
-      const family = families.get(file.family) ?? { site: file.site, counts: new Map() };
-      families.set(file.family, family);
+      const family = families.getOrInsertComputed(file.family, () => ({
+        site: file.site,
+        counts: new Map(),
+      }));
       for (const { region, count } of regions)
         family.counts.set(region, (family.counts.get(region) ?? 0) + count);
     }

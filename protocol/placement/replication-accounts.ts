@@ -1,5 +1,3 @@
-import { getOrCreate } from '../core/maps.ts';
-
 /** Target share of replicated bytes that stay unused. */
 const UNUSED = 0.4;
 /** Learning rate of trust. */
@@ -290,7 +288,11 @@ export class ReplicationAccounts {
   }
 
   #open(kind: ReplicationKind, reporter: number): OpenAccount {
-    return getOrCreate(this.#accounts, `${kind} ${reporter}`, () => ({ kind, reporter, ...NEW_ACCOUNT }));
+    return this.#accounts.getOrInsertComputed(`${kind} ${reporter}`, () => ({
+      kind,
+      reporter,
+      ...NEW_ACCOUNT,
+    }));
   }
 
   #book(account: OpenAccount, copies: number, bytes: number): void {

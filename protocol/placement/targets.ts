@@ -1,6 +1,5 @@
 import { type Charter, distanceMs, siteAllows } from '../cluster/charter/charter.ts';
 import type { PopId, RegionId, SiteId } from '../core/ids.ts';
-import { getOrCreate } from '../core/maps.ts';
 import { hash32, rendezvousWeight } from '../core/math/rendezvous.ts';
 import type { AgreedCapacities } from '../demand/summary.ts';
 
@@ -93,7 +92,7 @@ export function targetsOf(
   const ranks = new Map<string, readonly Rank[]>();
   return pairs.map(({ site, region }) => {
     // Most sites allow the same PoPs, so the order is found once for each region and list of allowed PoPs.
-    const known = getOrCreate(ranks, `${region} ${allowed.get(site)}`, () =>
+    const known = ranks.getOrInsertComputed(`${region} ${allowed.get(site)}`, () =>
       ranksOf({ site, region }, pops, charter),
     );
     const targets: PopId[] = [];

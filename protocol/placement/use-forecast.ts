@@ -1,5 +1,4 @@
 import { BoundedMap } from '../core/bounded-map.ts';
-import { getOrCreate } from '../core/maps.ts';
 
 // One request at another PoP says little about a file, but the fate of similar files says much. Each file that clients
 // want elsewhere opens a *prediction* for its classes, and the first request here confirms it. That happens whether the
@@ -105,7 +104,7 @@ export class UseForecast {
   open(resource: number, classes: readonly number[], now: number): void {
     this.#age(now);
     const predictions = this.#predictions.get(resource) ?? [];
-    const tallies = classes.map((id) => getOrCreate(this.#classes, id, () => new Tally()));
+    const tallies = classes.map((id) => this.#classes.getOrInsertComputed(id, () => new Tally()));
     const entered = tallies.filter((tally) => !predictions.some((one) => one.entered.includes(tally)));
     if (entered.length === 0) return;
     // Use `slice` and `concat` to save memory: their arrays reserve no room to grow.

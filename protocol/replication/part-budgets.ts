@@ -1,5 +1,4 @@
 import type { SiteId } from '../core/ids.ts';
-import { getOrCreate } from '../core/maps.ts';
 import { type Rate, TokenBucket } from '../core/token-bucket.ts';
 import type { PartKind } from '../placement/replication-accounts.ts';
 
@@ -38,6 +37,6 @@ export class PartBudgets {
 
   #bucketOf({ site, kind }: Account, now: number): TokenBucket {
     const id = `${kind} ${site}`;
-    return getOrCreate(this.#buckets, id, () => new TokenBucket(PART_RATES[kind], now));
+    return this.#buckets.getOrInsertComputed(id, () => new TokenBucket(PART_RATES[kind], now));
   }
 }

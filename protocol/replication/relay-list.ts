@@ -1,5 +1,4 @@
 import type { PopId } from '../core/ids.ts';
-import { getOrCreate } from '../core/maps.ts';
 import { SLICE_BYTES } from '../core/slices.ts';
 
 // The children that want one version of a large file read it from each other, so that it crosses each link once.
@@ -98,7 +97,7 @@ export class RelayList {
   join(member: Member, now: number, isUrgent = false): void {
     for (const old of this.#members)
       if (now - (old.finishedAt ?? now) > FINISHED_MS) this.#members.delete(old);
-    getOrCreate(this.#order, member.pop, () => this.#order.size);
+    this.#order.getOrInsertComputed(member.pop, () => this.#order.size);
     const isShort = isUrgent && member.end - member.position <= SHORT.bytes;
     member.source =
       isShort && this.#readersOf(undefined) < SHORT.readers ? undefined : this.#cheapestFor(member);

@@ -109,8 +109,7 @@ export class Rankings {
     const tiers = this.data.pops.map((pop) =>
       allow.includes('*') || allow.includes(pop.name) ? tierOf(pop, site) : undefined,
     );
-    const shared = this.#byTiers.get(tiers.join()) ?? { tiers, byRegion: new Map() };
-    this.#byTiers.set(tiers.join(), shared);
+    const shared = this.#byTiers.getOrInsertComputed(tiers.join(), () => ({ tiers, byRegion: new Map() }));
     return shared;
   }
 

@@ -1,7 +1,6 @@
 import { hash } from 'node:crypto';
 import { SITE_RULE } from '../cluster/charter/rule.ts';
 import { SETTING_NAMES, SETTINGS, type Setting, type Settings } from '../cluster/charter/rule-settings.ts';
-import { getOrCreate } from '../core/maps.ts';
 import { linkSettingsOf } from './file-hosts.ts';
 
 /** Length of a config hash that is not empty, hex digits. */
@@ -53,8 +52,8 @@ export function withOwnHash<Rules extends Shaping & Hashes>(rules: Rules, origin
   if (!fileHosts && !publicUrl) return rules;
   const { own, former } = linkSettingsOf(rules.settings, originPath);
   const hashOf = (links: Settings) => configHashOf({ ...rules, settings: { ...others, ...links } });
-  const known = getOrCreate(narrowed, rules, () => new Map()) as Map<string, Rules>;
-  return getOrCreate(known, JSON.stringify(own), () => {
+  const known = narrowed.getOrInsertComputed(rules, () => new Map()) as Map<string, Rules>;
+  return known.getOrInsertComputed(JSON.stringify(own), () => {
     const formerHashes = [...new Set(former.map(hashOf))];
     return { ...rules, configHash: hashOf(own), formerHashes };
   });

@@ -2,7 +2,6 @@ import type { Site } from '../cluster/charter/charter.ts';
 import type { Folder } from '../cluster/charter/folder.ts';
 import type { Rule } from '../cluster/charter/rule.ts';
 import { SETTING_NAMES, SETTINGS, type Settings } from '../cluster/charter/rule-settings.ts';
-import { getOrCreate } from '../core/maps.ts';
 import { capturesOf, comparablePath } from './patterns.ts';
 
 // A public mirror has one host with many repositories, each of which needs its own origin and preset. A *folder* is
@@ -75,7 +74,7 @@ const expansions = new WeakMap<Folder, Expansion>();
 
 /** Returns the rules for which a folder stands. Memoized. */
 export const expansionOf = (folder: Folder): Expansion =>
-  getOrCreate(expansions, folder, () => expand(folder));
+  expansions.getOrInsertComputed(folder, () => expand(folder));
 
 /** The settings that only the rule with the origin can have. */
 const OF_ORIGIN: readonly string[] = SETTING_NAMES.filter((name) => SETTINGS[name].belongsTo === 'origin');

@@ -73,8 +73,9 @@ export function mainRoutesOf(site: Parameters<typeof routesOf>[0]): Route[] {
 
 /** Returns the origins of `mainRoutesOf`. The site counts as down while all of them are. Memoized. */
 export function mainOriginsOf(site: Parameters<typeof routesOf>[0]): readonly string[] {
-  const origins = mainOrigins.get(site) ?? mainRoutesOf(site).flatMap((route) => originsOf(site, route));
-  mainOrigins.set(site, origins);
+  const origins = mainOrigins.getOrInsertComputed(site, () =>
+    mainRoutesOf(site).flatMap((route) => originsOf(site, route)),
+  );
   return origins;
 }
 

@@ -1,7 +1,6 @@
 import type { Site } from '../cluster/charter/charter.ts';
 import type { Settings } from '../cluster/charter/rule-settings.ts';
 import type { SiteId } from '../core/ids.ts';
-import { getOrCreate } from '../core/maps.ts';
 import { hash32 } from '../core/math/rendezvous.ts';
 import { originsOf, routesOf } from './origins.ts';
 import type { Sites } from './sites.ts';
@@ -23,7 +22,7 @@ interface SiteRoutes {
 const known = new WeakMap<Site, SiteRoutes>();
 
 const routesIn = (site: Site): SiteRoutes =>
-  getOrCreate(known, site, () => {
+  known.getOrInsertComputed(site, () => {
     const [own = [], ...others] = routesOf(site).map((route) => originsOf(site, route));
     return {
       own: own.join(),
@@ -42,7 +41,7 @@ export function routeOf({
 }): RouteId {
   const { own, others, bySettings } = routesIn(site);
   if (others.size === 0) return site.id;
-  return getOrCreate(bySettings, settings, () => {
+  return bySettings.getOrInsertComputed(settings, () => {
     const origins = originsOf(site, settings);
     if (origins.join() === own) return site.id;
     others.set(idOf(site, origins), origins);

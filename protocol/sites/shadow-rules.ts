@@ -1,7 +1,6 @@
 import type { Site } from '../cluster/charter/charter.ts';
 import type { Rule } from '../cluster/charter/rule.ts';
 import type { ResourceKey } from '../core/ids.ts';
-import { getOrCreate } from '../core/maps.ts';
 
 // Rules in shadow mode are kept apart in `Site.trial`, so that nothing that serves clients can apply them by mistake.
 
@@ -49,7 +48,7 @@ const owners = new WeakMap<Site, ReadonlyMap<Rule, string>>();
 export function shadowOfRule(site: Site, rule: Rule): string | undefined {
   const pairs = () =>
     [...shadowGroupsOf(site)].flatMap(([name, rules]) => rules.map((one) => [one, name] as const));
-  return getOrCreate(owners, site, () => new Map(pairs())).get(rule);
+  return owners.getOrInsertComputed(site, () => new Map(pairs())).get(rule);
 }
 
 /** Returns rules of the candidate as an operator would write them: with `trial = true` unless they are live. */

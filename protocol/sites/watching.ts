@@ -2,7 +2,6 @@ import type { Site } from '../cluster/charter/charter.ts';
 import type { Folder } from '../cluster/charter/folder.ts';
 import { attempt } from '../core/attempt.ts';
 import type { ResourceKey } from '../core/ids.ts';
-import { getOrCreate } from '../core/maps.ts';
 import { folderAt, folderOfKey, withFolder, withoutFolder } from './folders.ts';
 import { canonicalHost, canonicalTarget } from './key.ts';
 import { keyingOf } from './keying.ts';
@@ -30,7 +29,7 @@ export interface Watching {
 const compiled = new WeakMap<Site, Watching>();
 
 export function watchingOf(site: Site): Watching {
-  return getOrCreate(compiled, site, () => compile(site));
+  return compiled.getOrInsertComputed(site, () => compile(site));
 }
 
 function compile(site: Site): Watching {

@@ -1,7 +1,6 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import { type Key16, key16Of, type SiteId } from '../../../protocol/core/ids.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import {
   fileOfHead,
@@ -96,7 +95,7 @@ export class PurgeWarming {
   }
 
   #hashOf(site: Site): string {
-    return getOrCreate(this.#hashes, site, () => new SiteScopes(site.secret).site);
+    return this.#hashes.getOrInsertComputed(site, () => new SiteScopes(site.secret).site);
   }
 
   /** Finds the purged replicas that are worth warming, but are not in memory. */
@@ -155,7 +154,7 @@ export class PurgeWarming {
       .map((order) => [order, losses.get(order.key16)!] as const);
     for (const [id, site] of this.#sites) if (site.isDone) this.#sites.delete(id);
     for (const [id, ofSite] of Map.groupBy(chosen, ([, loss]) => loss.site)) {
-      const site = getOrCreate(this.#sites, id, () => new SiteWarming(id, this.#deps, this.#context));
+      const site = this.#sites.getOrInsertComputed(id, () => new SiteWarming(id, this.#deps, this.#context));
       site.add(ofSite);
     }
   }

@@ -28,8 +28,7 @@ export class NameCalls {
 
   /** Returns the key that a peer states, unchecked. Never rejects. */
   ask(pop: PopId, key16: Key16): Promise<ResourceKey | undefined> {
-    const line = this.#lines.get(pop) ?? { waiting: [], calls: 0 };
-    this.#lines.set(pop, line);
+    const line = this.#lines.getOrInsertComputed(pop, () => ({ waiting: [], calls: 0 }));
     return new Promise((resolve) => {
       line.waiting.push({ key16, resolve });
       if (line.calls < NAME_PROTOCOL.concurrency) void this.#call(pop, line);

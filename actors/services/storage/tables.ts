@@ -31,7 +31,7 @@ const SOURCES = ['client', 'plan', 'speculative'] as const;
 const stamp = v.strictTuple([uint(), uint(2 ** 32 - 1), popId]);
 const short = v.pipe(
   bytes(8),
-  v.transform((b) => Buffer.from(b).toString('hex')),
+  v.transform((b) => b.toHex()),
 );
 const fence = rows(v.strictTuple([popId, uint()]), MAX_FENCE);
 const namedPops = rows(

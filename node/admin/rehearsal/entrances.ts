@@ -2,7 +2,6 @@ import { X509Certificate } from 'node:crypto';
 import type { Holdings } from '../../../actors/services/certificates/holdings.ts';
 import { covers, wildcardOf } from '../../../protocol/cluster/charter/acme.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { OwnAudience } from '../../../protocol/sites/audience.ts';
@@ -104,13 +103,15 @@ export class Entrances {
 
   /** Returns the certificate files by name. Every report asks for all hosts, so a search would take sites × certificates. */
   #filesOf(tls: EdgeTls): ReadonlyMap<string, KeyPair> {
-    return getOrCreate(this.#files, tls, () => {
+    return this.#files.getOrInsertComputed(tls, () => {
       const files = [tls, ...(tls.others ?? [])].filter(({ isAutomatic }) => !isAutomatic).reverse();
       return new Map(files.flatMap((file) => (file.names ?? []).map((name) => [name, file] as const)));
     });
   }
 
   #expiryOf(pair: KeyPair): number {
-    return getOrCreate(this.#expiries, pair, () => Date.parse(new X509Certificate(pair.certificate).validTo));
+    return this.#expiries.getOrInsertComputed(pair, () =>
+      Date.parse(new X509Certificate(pair.certificate).validTo),
+    );
   }
 }

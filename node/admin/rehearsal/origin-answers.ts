@@ -2,7 +2,6 @@ import type { Play } from '../../../protocol/admin/rehearsal/known-urls.ts';
 import type { Treatment } from '../../../protocol/admin/rehearsal/rule-harms.ts';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { key16Of } from '../../../protocol/core/ids.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
 import { backgroundRequest, commonFields } from '../../http/fills/requests.ts';
@@ -104,7 +103,7 @@ export class OriginAnswers {
   /** Sends each request once for each `attempt`. Returns undefined beyond the limits. Never rejects. */
   of(request: OriginRequest, attempt = 1): Promise<Answer | undefined> {
     const name = JSON.stringify([wayOf(request), request.path, request.headers, attempt]);
-    return getOrCreate(this.#known, name, () => this.#ask(request));
+    return this.#known.getOrInsertComputed(name, () => this.#ask(request));
   }
 
   /** An origin that has asked for a pause counts as unavailable, so that it never passes for a working one. */

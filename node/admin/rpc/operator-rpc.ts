@@ -41,9 +41,8 @@ export function answerOperatorRpc(
     };
   };
   handler.handle(RPC_CALL, async ({ id, body }) => {
-    const key = Buffer.from(id).toString('hex');
-    const running = all.get(key) ?? begin(body);
-    all.set(key, running);
+    const key = id.toHex();
+    const running = all.getOrInsertComputed(key, () => begin(body));
     running.cancelTimer?.();
     running.cancelTimer = clock.after(ABANDONED_MS, () => end(key));
     const late = Promise.withResolvers<null>();

@@ -29,8 +29,7 @@ export function withPublished(
   const published = listed
     .toSorted((a, b) => a.at - b.at)
     .map(({ at, key, index, bytes, predecessor }): PublishedName => {
-      const resource = numbers.get(key) ?? trace.sizes.length + added.push(bytes) - 1;
-      numbers.set(key, resource);
+      const resource = numbers.getOrInsertComputed(key, () => trace.sizes.length + added.push(bytes) - 1);
       return {
         at,
         resource,

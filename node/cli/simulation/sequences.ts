@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import {
   type Likely,
   RequestSequences,
@@ -59,7 +58,7 @@ export class ReplayedSequences {
   }
 
   #sequencesAt(pop: number): RequestSequences<number, number> {
-    return getOrCreate(this.#sequences, this.#pops[pop]!, () => {
+    return this.#sequences.getOrInsertComputed(this.#pops[pop]!, () => {
       const peers = [...this.#pops.keys()]
         .filter((peer) => peer !== pop)
         .sort((a, b) => this.#roundTripMs(pop, a) - this.#roundTripMs(pop, b));

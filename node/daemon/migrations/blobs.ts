@@ -93,7 +93,7 @@ export class OldBlobs {
   async hashOf(hash: BlobHash): Promise<BlobHash | undefined> {
     if (this.#names.has(hash)) return hash;
     const renamed = await this.#renamed.get(hash);
-    const current = renamed && (Buffer.from(renamed).toString('hex') as BlobHash);
+    const current = renamed && (renamed.toHex() as BlobHash);
     return current && this.#names.has(current) ? current : undefined;
   }
 

@@ -1,7 +1,6 @@
 import type { Located } from '../../../protocol/cluster/charter/geography.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { SiteId } from '../../../protocol/core/ids.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { isPrivateAddress } from '../../../protocol/core/networks.ts';
 import { ANSWER_TTL_SECONDS } from '../../../protocol/routing/drains.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
@@ -315,7 +314,7 @@ export class Composer {
   }
 
   #addressSet(type: number, addresses: readonly string[]): RecordSet {
-    return getOrCreate(this.#addressSets, addresses.join(' '), () => {
+    return this.#addressSets.getOrInsertComputed(addresses.join(' '), () => {
       const rdata = addresses.slice(0, MAX_ADDRESSES).flatMap((text) => {
         const bytes = addressBytes(text);
         return bytes?.length === (type === TYPE.A ? 4 : 16) ? [bytes] : [];

@@ -166,8 +166,7 @@ export const GATEWAY: Field = {
 export function typeBitmap(types: Iterable<number>): Buffer {
   const windows = new Map<number, Buffer>();
   for (const type of types) {
-    const bits = windows.get(type >> 8) ?? Buffer.alloc(32);
-    windows.set(type >> 8, bits);
+    const bits = windows.getOrInsertComputed(type >> 8, () => Buffer.alloc(32));
     const at = (type & 255) >> 3;
     bits[at] = bits.readUInt8(at) | (0x80 >> (type & 7));
   }

@@ -1,5 +1,4 @@
 import { LRUCache } from 'lru-cache';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { typeBitmap } from './fields.ts';
 import { ALGORITHM, type ZoneKey } from './key.ts';
 import { MAX_NAME, type NameKey, parentAt } from './name.ts';
@@ -87,9 +86,11 @@ export class ZoneSigner {
   /** The NSEC record at a name that has records of these types and no others. */
   nsec(owner: NameKey, types: readonly number[]): RecordSet {
     const cacheKey = `${types.join(' ')} ${owner}`;
-    return getOrCreate(this.#denials, cacheKey, () =>
-      recordSet(TYPE.NSEC, this.#negativeTtl, [nsecRdata(owner, types)]),
-    );
+    const known = this.#denials.get(cacheKey);
+    if (known) return known;
+    const denial = recordSet(TYPE.NSEC, this.#negativeTtl, [nsecRdata(owner, types)]);
+    this.#denials.set(cacheKey, denial);
+    return denial;
   }
 }
 

@@ -1,7 +1,6 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { LIMIT_NAMES, type LimitName, type Scoped } from '../../../protocol/cluster/charter/limits.ts';
 import { settingsOf } from '../../../protocol/cluster/charter/rule.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/extents.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
@@ -50,7 +49,7 @@ export class RuleLimits {
   }
 
   ticketFor(site: RuledSite & Pick<Site, 'id'>, limiters: Limiters, client: Client): LimitTicket {
-    const lasting = getOrCreate(this.#lastingNames, site, () => lastingNamesOf(site));
+    const lasting = this.#lastingNames.getOrInsertComputed(site, () => lastingNamesOf(site));
     return new LimitTicket(limiters, this.buckets, (kind, { rule, limit }) => {
       const name = `${rule.name} ${kind}`;
       return `${this.#nameOf(client, (limit as Scoped).by)} ${site.id} ${lasting.get(name) ?? name}`;
@@ -60,8 +59,9 @@ export class RuleLimits {
   #nameOf(client: Client, by: Scoped['by']): string {
     if (by !== 'client') return by === 'network' ? client.prefixHash : '';
     // Count an IPv6 client by its /64, because it can use any address in it.
-    const address = this.#addresses.get(client) ?? senderAddress(client.address).subarray(0, 8).join('.');
-    this.#addresses.set(client, address);
+    const address = this.#addresses.getOrInsertComputed(client, () =>
+      senderAddress(client.address).subarray(0, 8).join('.'),
+    );
     return address;
   }
 }

@@ -11,7 +11,6 @@ import { traitsBetween, traitsOf } from '../../../protocol/admin/checks/traits.t
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { Observed } from '../../../protocol/core/fingerprint.ts';
 import type { SiteId } from '../../../protocol/core/ids.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { namesFile } from '../../../protocol/sites/file-types.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
@@ -107,7 +106,7 @@ export class SpotChecks implements Chooser {
 
   /** Counts the hits of all threads, which pay for the checks. */
   countHits({ site: { id: site }, key }: Resolved, hits: number): void {
-    getOrCreate(this.#schedules, site, () => new Schedule()).earn(hits, !namesFile(key));
+    this.#schedules.getOrInsertComputed(site, () => new Schedule()).earn(hits, !namesFile(key));
   }
 
   forget(site: SiteId): void {

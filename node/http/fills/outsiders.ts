@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { isDistress, isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
@@ -79,7 +78,7 @@ export class Outsiders {
 
   /** Whether the origin confirms a long body that is still arriving, so that other addresses can read along. Never rejects. */
   confirmArriving(resolved: Resolved, streaming: Streaming, clientHeaders: string): Promise<boolean> {
-    return getOrCreate(this.#arriving, streaming, () =>
+    return this.#arriving.getOrInsertComputed(streaming, () =>
       this.#askWhileArriving(resolved, streaming, clientHeaders).catch(() => false),
     );
   }

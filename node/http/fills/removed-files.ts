@@ -1,6 +1,5 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { arrived, type Replica } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
@@ -76,7 +75,7 @@ export class RemovedFiles {
 
   /** Revalidates the variants of a file that a peer has found missing. Returns whether one can be offered. Never rejects. */
   renew(site: Site, key16: Key16, replicas: readonly Replica[]): Promise<boolean> {
-    return getOrCreate(this.#renewals, key16, () =>
+    return this.#renewals.getOrInsertComputed(key16, () =>
       Promise.all(replicas.map((replica) => this.#renewVariant(site, replica).catch(() => false)))
         .then((results) => results.includes(true))
         .finally(() => this.#renewals.delete(key16)),
@@ -120,7 +119,10 @@ export class RemovedFiles {
     { resolved, lines, source }: FillRequest,
   ): Promise<Obtained | undefined> {
     const now = this.#context.deps.clock.monotonic();
-    const searches = getOrCreate(this.#searches, resolved.site.id, () => new TokenBucket(SEARCHES, now));
+    const searches = this.#searches.getOrInsertComputed(
+      resolved.site.id,
+      () => new TokenBucket(SEARCHES, now),
+    );
     if (!searches.take(now)) return undefined;
     const parse = (replica: Replica): StoredResponse => this.#context.stored(replica, resolved.site);
     for await (const pull of this.#context.deps.cluster?.removed?.(resolved, { source, awaited }) ?? []) {

@@ -60,8 +60,7 @@ export class Waiters implements Attendance {
 
   add(requester: Requester): void {
     const { network, signal } = requester;
-    const leave = this.#waiting.get(requester) ?? (() => this.remove(requester));
-    this.#waiting.set(requester, leave);
+    const leave = this.#waiting.getOrInsertComputed(requester, () => () => this.remove(requester));
     this.#leavePlace();
     // Queue for this network too, or a leader whose network has used up its share would delay all waiters.
     this.#claim?.share(network);

@@ -88,8 +88,9 @@ export class ClusterFronts {
   async #parentAt(pop: PopId): Promise<FrontAddress | null> {
     const { streams, peers } = this.#deps;
     if (pop === peers.self) return this.#self;
-    const parent = this.#parents.get(pop) ?? streams.call(pop, FRONT_PROTOCOL, null, { deadlineMs: CALL_MS });
-    this.#parents.set(pop, parent);
+    const parent = this.#parents.getOrInsertComputed(pop, () =>
+      streams.call(pop, FRONT_PROTOCOL, null, { deadlineMs: CALL_MS }),
+    );
     parent.catch(() => this.#parents.delete(pop));
     return parent;
   }

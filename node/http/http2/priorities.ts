@@ -1,6 +1,5 @@
 import { parseDictionary } from 'structured-headers';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 
 /** How soon a client needs a response (RFC 9218 §4). */
 export interface Priority {
@@ -25,7 +24,7 @@ const parsed = new BoundedMap<string, Priority>(64);
 /** Reads the value of a Priority header or of PRIORITY_UPDATE. Whatever is absent or invalid has its default. */
 export function readPriority(value: string): Priority {
   if (value.length > VALUE_LENGTH_MAX) return DEFAULT_PRIORITY;
-  return getOrCreate(parsed, value, () => parse(value));
+  return parsed.getOrInsertComputed(value, () => parse(value));
 }
 
 function parse(value: string): Priority {

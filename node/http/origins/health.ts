@@ -1,6 +1,5 @@
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { coded, type PresageError } from '../../../protocol/core/errors.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { isServerError, UNAVAILABLE } from '../../../protocol/core/origin-statuses.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
@@ -186,7 +185,7 @@ export class OriginHealth {
       }
       return response;
     };
-    return new Promise<OriginResponse>((resolve) => resolve(send())).then(responded, (error) => {
+    return Promise.try(send).then(responded, (error) => {
       cancel();
       const failure = coded(error);
       // Do not count a failed gRPC call, which any client can send to a healthy origin that does not speak HTTP/2.
@@ -247,7 +246,7 @@ export class OriginHealth {
   }
 
   #stateOf(origin: string): State {
-    return getOrCreate(this.#origins, origin, () => ({
+    return this.#origins.getOrInsertComputed(origin, () => ({
       responses: 0,
       goodResponses: 0,
       failures: 0,

@@ -1,7 +1,6 @@
 import { hash } from 'node:crypto';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { memoized } from '../../../protocol/core/memoized.ts';
 import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
@@ -75,7 +74,7 @@ export class SliceTurns {
   /** Counts a request as open, until the result is called. */
   add(reader: Reader, competitor: Competitor): () => void {
     const name = nameOf(reader);
-    const open = getOrCreate(this.#open, name, () => new Set()).add(competitor);
+    const open = this.#open.getOrInsertComputed(name, () => new Set()).add(competitor);
     return () => {
       if (open.delete(competitor) && open.size === 0) this.#open.delete(name);
     };

@@ -110,8 +110,7 @@ export class Reader {
   ): Promise<References | undefined> {
     const now = this.#world.clock.monotonic();
     const id = `${format} ${resolved.site.id}`;
-    const budget = this.#budgets.get(id) ?? new TokenBucket(TIME, now);
-    this.#budgets.set(id, budget);
+    const budget = this.#budgets.getOrInsertComputed(id, () => new TokenBucket(TIME, now));
     // Each scan is charged one slice for reading and decompressing, which cannot be timed.
     if (this.#active[format] > ACTIVE_MAX || !budget.take(now, SLICE_MS)) return undefined;
     const outline = new Outline(`http://${resolved.key}`, wanted);

@@ -2,7 +2,6 @@ import type { Downloads, FileOfSite } from '../../../actors/services/preload/par
 import type { PreloadFinding } from '../../../actors/services/preload/tables.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { key16Of, type PopId } from '../../../protocol/core/ids.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { rendezvous } from '../../../protocol/core/math/rendezvous.ts';
 import { atMost, sleep } from '../../../protocol/core/ports/waiting.ts';
 import { isShareable } from '../../../protocol/replication/messages.ts';
@@ -174,7 +173,7 @@ class PreloadDownloads implements Downloads {
 
   /** Gets a file without asking another PoP to fetch it, once for all callers. */
   #fetch(file: FileOfSite, index: number): Fetch {
-    return getOrCreate(this.#fetches, index, () => {
+    return this.#fetches.getOrInsertComputed(index, () => {
       const { promise: head, resolve } = Promise.withResolvers<StoredResponse>();
       return {
         head,

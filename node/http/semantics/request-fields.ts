@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { membersOf } from './fields.ts';
 
 /** Headers in which proxies state the URL that the client requested. An origin would take them for Presage's word. */
@@ -154,7 +153,7 @@ export function harmlessHeaders(ofPop: readonly string[]): Harmless {
   const patterns = new WeakMap<readonly string[], RegExp>();
   return (ofRule) => {
     if (!ofRule) return usual;
-    return getOrCreate(patterns, ofRule, () => patternWith([...ofPop, ...ofRule]));
+    return patterns.getOrInsertComputed(ofRule, () => patternWith([...ofPop, ...ofRule]));
   };
 }
 

@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { memoized } from '../../../protocol/core/memoized.ts';
 import { totalLength } from '../../../protocol/core/total-length.ts';
 import { codingOf, type Fields, linesOf, membersOf } from './fields.ts';
@@ -27,11 +26,12 @@ const replaced = new WeakMap<RequestLines, Map<string, RequestLines>>();
 
 /** Replaces a header. Returns the same function for the same arguments, because the parts of variant keys are remembered by it. */
 export const withLine = (lines: RequestLines, name: string, value: string): RequestLines =>
-  getOrCreate(
-    getOrCreate(replaced, lines, () => new Map()),
-    `${name}: ${value}`,
-    () => (asked: string) => (asked === name ? [value] : lines(asked)),
-  );
+  replaced
+    .getOrInsertComputed(lines, () => new Map())
+    .getOrInsertComputed(
+      `${name}: ${value}`,
+      () => (asked: string) => (asked === name ? [value] : lines(asked)),
+    );
 
 /** Returns the distinct names in Vary, sorted and in lower case, or `*` if Vary contains it. */
 export function varyNames(headers: Fields): readonly string[] | '*' {
@@ -54,8 +54,7 @@ export function variantOf(names: readonly string[], request: RequestLines): stri
 function memoizedPart(name: string, request: RequestLines): string {
   const known = canonicalValues.get(request) ?? new Map<string, string>();
   if (known.size === 0) canonicalValues.set(request, known);
-  const part = known.get(name) ?? variantPart(name, request(name));
-  known.set(name, part);
+  const part = known.getOrInsertComputed(name, () => variantPart(name, request(name)));
   return part;
 }
 

@@ -9,7 +9,6 @@ import type { TailOrder } from '../../../protocol/admin/monitoring/tails.ts';
 import { isMiss } from '../../../protocol/admin/monitoring/top-urls.ts';
 import { shownWaits } from '../../../protocol/admin/monitoring/waited.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { Sampler } from '../../../protocol/demand/sampler.ts';
@@ -117,7 +116,7 @@ export class RequestTap {
 
   #allowanceOf(id: string, now: number): TokenBucket {
     const rate = { perSecond: this.#share * TAIL_PER_SECOND, burst: TAIL_PER_SECOND };
-    return getOrCreate(this.#allowances, id, () => new TokenBucket(rate, now));
+    return this.#allowances.getOrInsertComputed(id, () => new TokenBucket(rate, now));
   }
 
   #describe(

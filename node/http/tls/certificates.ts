@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { wildcardOf } from '../../../protocol/cluster/charter/acme.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type { Config } from '../../config/config.ts';
 import { decodeWritten } from '../../config/written-text.ts';
 
@@ -62,7 +61,9 @@ const expiries = new WeakMap<KeyPair, number>();
 export function hasCertificate(tls: EdgeTls | undefined, name: string, now: number): boolean {
   const pair = tls?.names?.includes(name) ? tls : tls?.others?.find(({ names }) => names?.includes(name));
   if (!pair) return false;
-  return now < getOrCreate(expiries, pair, () => Date.parse(new X509Certificate(pair.certificate).validTo));
+  return (
+    now < expiries.getOrInsertComputed(pair, () => Date.parse(new X509Certificate(pair.certificate).validTo))
+  );
 }
 
 /** Adds automatic certificates to those from files. A file takes precedence for its names, also as a wildcard. */

@@ -160,8 +160,7 @@ export class TransferThread {
 
   /** Returns the connections to a peer that are open or opening. */
   #linksTo(pop: PopId): Set<Link> {
-    const links = this.#links.get(pop) ?? new Set();
-    this.#links.set(pop, links);
+    const links = this.#links.getOrInsertComputed(pop, () => new Set());
     for (const link of links) if (link.connection?.isOpen === false) links.delete(link);
     return links;
   }

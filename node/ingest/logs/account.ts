@@ -62,8 +62,7 @@ export class LogAccount {
 
   /** Returns the number of lines with this reason so far. */
   leaveOut(reason: Omission, sent = 0): number {
-    const sums = this.#leftOut.get(reason) ?? { lines: 0, bytes: 0 };
-    this.#leftOut.set(reason, sums);
+    const sums = this.#leftOut.getOrInsertComputed(reason, () => ({ lines: 0, bytes: 0 }));
     sums.bytes += sent;
     return ++sums.lines;
   }

@@ -45,8 +45,7 @@ export class CallSlots {
   }
 
   open(peer: PopId): StreamSlots {
-    const own = this.#peers.get(peer) ?? { slots: 0, bytes: 0, abandoned: 0 };
-    this.#peers.set(peer, own);
+    const own = this.#peers.getOrInsertComputed(peer, () => ({ slots: 0, bytes: 0, abandoned: 0 }));
     const stream: Usage = { slots: 0, bytes: 0 };
     let isClosed = false;
     const add = (slots: number, bytes: number) => {

@@ -1,6 +1,5 @@
 import { isErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Streams } from '../../../protocol/core/ports/streams.ts';
 import { NO_TRACER, type Tracer } from '../../../protocol/core/ports/tracer.ts';
@@ -85,7 +84,10 @@ export class ReplicaRequests {
   /** Sends one request without batching, because the peer may have to wait for the origin. */
   async #obtain(holder: PopId, request: ReplicaRequest, signal?: AbortSignal): Promise<ReplicaReply> {
     const deadline = this.#clock.monotonic() + OBTAIN_DEADLINE_MS;
-    const fetches = getOrCreate(this.#fetches, holder, () => ({ running: 0, queued: new Set<() => void>() }));
+    const fetches = this.#fetches.getOrInsertComputed(holder, () => ({
+      running: 0,
+      queued: new Set<() => void>(),
+    }));
     if (fetches.running < FETCHES_MAX) fetches.running += 1;
     else await turnIn(fetches.queued, signal);
     try {
@@ -102,7 +104,7 @@ export class ReplicaRequests {
   #join(pop: PopId, request: ReplicaRequest, signal?: AbortSignal): Promise<ReplicaReply> {
     return new Promise((done, fail) => {
       signal?.addEventListener('abort', () => fail(new PresageError('CANCELLED')), { once: true });
-      const holder = getOrCreate(this.#holders, pop, () => ({ calls: 0, waiting: [] }));
+      const holder = this.#holders.getOrInsertComputed(pop, () => ({ calls: 0, waiting: [] }));
       const waiting = { request, done, fail };
       const isSingle = request.inlineBytes !== undefined && holder.calls < SINGLE_CALLS_MAX;
       if (!isSingle) holder.waiting.push(waiting);

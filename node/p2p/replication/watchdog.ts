@@ -1,7 +1,6 @@
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId, SiteId } from '../../../protocol/core/ids.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Peers } from '../../../protocol/core/ports/peers.ts';
 import { atMost } from '../../../protocol/core/ports/waiting.ts';
@@ -98,7 +97,7 @@ export class PeerWatchdog {
   }
 
   #repliesOf(peer: PopId): { count: number } {
-    return getOrCreate(this.#replies, peer, () => ({ count: 0 }));
+    return this.#replies.getOrInsertComputed(peer, () => ({ count: 0 }));
   }
 
   /** Skips a parent whose heartbeats have ceased. */

@@ -2,7 +2,6 @@ import { availableParallelism } from 'node:os';
 import { resolve } from 'node:path';
 import { isMainThread } from 'node:worker_threads';
 import { PresageError } from '../../../protocol/core/errors.ts';
-import { getOrCreate } from '../../../protocol/core/maps.ts';
 import type { Disk, DiskFile } from '../../../protocol/core/ports/disk.ts';
 
 // A call to a disk that hangs cannot be cancelled, and keeps its thread of the pool, which DNS lookups, zlib and LevelDB
@@ -132,7 +131,7 @@ const known = new Map<string, DiskCalls>();
 /** Returns the calls to a directory of the store. The directories divide their share, because all may hang at once. */
 export function callsTo(directory: string): DiskCalls {
   const path = resolve(directory);
-  return getOrCreate(known, path, () => {
+  return known.getOrInsertComputed(path, () => {
     const share = Math.max(1, Math.floor(threadsFor(isMainThread ? 'main' : 'others') / (known.size + 1)));
     for (const other of known.values()) other.runningMax = share;
     return new DiskCalls(path, share);

@@ -1,7 +1,6 @@
 import ipaddr from 'ipaddr.js';
 import { PresageError } from '../../core/errors.ts';
 import type { RegionId } from '../../core/ids.ts';
-import { getOrCreate } from '../../core/maps.ts';
 import { Trie } from '../../core/network-trie.ts';
 import {
   addressBytes,
@@ -200,7 +199,7 @@ export class Geography {
   }
 
   #result(by: Located['by'], region: RegionId, scope: number): Located {
-    const known = getOrCreate(this.#located, region, () => []);
+    const known = this.#located.getOrInsertComputed(region, () => []);
     const slot = scope * CLUES.length + CLUES.indexOf(by);
     known[slot] ??= { region, scope, by };
     return known[slot];

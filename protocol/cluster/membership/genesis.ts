@@ -53,4 +53,4 @@ export function decodeCluster(encoded: Uint8Array): Cluster {
 
 /** A genesis on the wire: 32 bytes. */
 export const genesisSchema = branded<Genesis>(sha256);
-export const genesisBytes = (genesis: Genesis): Uint8Array => new Uint8Array(Buffer.from(genesis, 'hex'));
+export const genesisBytes = (genesis: Genesis): Uint8Array => Uint8Array.fromHex(genesis);

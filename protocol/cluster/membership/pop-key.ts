@@ -4,7 +4,6 @@ import { BoundedMap } from '../../core/bounded-map.ts';
 import { PUBLIC_KEY_BYTES, sign, verify } from '../../core/ed25519.ts';
 import { PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
-import { getOrCreate } from '../../core/maps.ts';
 
 /** Ed25519 keys (RFC 8032) and their libp2p peer ids. A peer id contains the public key. */
 
@@ -70,7 +69,7 @@ export function verifyBody(
 /** Whether a PoP signed `message`, by the public key that its id contains. Never throws. */
 export function verifyByPop(pop: PopId, message: Uint8Array, signature: Uint8Array): boolean {
   try {
-    const publicKey = getOrCreate(publicKeys, pop, () => publicKeyOf(pop));
+    const publicKey = publicKeys.getOrInsertComputed(pop, () => publicKeyOf(pop));
     return verify(message, signature, publicKey);
   } catch {
     return false;

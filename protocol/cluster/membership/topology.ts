@@ -53,8 +53,9 @@ export class Topology {
 
   /** Returns a cached topology for the same list, or for one that is equal to the last. */
   static among(pops: readonly PopId[]): Topology {
-    const links = MADE.get(pops) ?? (sameAs(pops, last.pops) ? last.links : new Topology(pops));
-    MADE.set(pops, links);
+    const links = MADE.getOrInsertComputed(pops, () =>
+      sameAs(pops, last.pops) ? last.links : new Topology(pops),
+    );
     last = { pops, links };
     return links;
   }

@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../core/maps.ts';
 import { setBit } from './bitfield.ts';
 import { type Bit, type Coin, not } from './coin.ts';
 import { CompactEchoes } from './compact-echo.ts';
@@ -133,7 +132,7 @@ export class ActiveHeight {
     const slots = new Map<Digest, number[]>();
     for (const [slot, commit] of this.commits.entries()) {
       if (!commit) continue;
-      getOrCreate(slots, commit.hash, () => []).push(slot);
+      slots.getOrInsertComputed(commit.hash, () => []).push(slot);
     }
     return slots;
   }

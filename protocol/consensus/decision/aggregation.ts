@@ -1,5 +1,4 @@
 import type { Key16, RegionId, SiteId } from '../../core/ids.ts';
-import { getOrCreate } from '../../core/maps.ts';
 import { byBytes } from '../../core/math/integers.ts';
 import type { ForecastProposal, ProposedRegion, ProposedResource } from './proposal.ts';
 
@@ -108,7 +107,7 @@ export function aggregate(
   const byKey = new Map<Key16, Forecast<ProposedResource>[]>();
   for (const { slot, weight, proposal } of [...proposals].sort((a, b) => a.slot - b.slot)) {
     for (const proposed of proposal.resources) {
-      getOrCreate(byKey, proposed.key16, () => []).push({ slot, weight, proposed });
+      byKey.getOrInsertComputed(proposed.key16, () => []).push({ slot, weight, proposed });
     }
   }
   const median = new TrimmedMedian();
@@ -155,7 +154,7 @@ function regionsOf(
   const byRegion = new Map<RegionId, Forecast<ProposedRegion>[]>();
   for (const { slot, weight, proposed } of forecasts) {
     for (const region of proposed.regions) {
-      getOrCreate(byRegion, region.region, () => []).push({ slot, weight, proposed: region });
+      byRegion.getOrInsertComputed(region.region, () => []).push({ slot, weight, proposed: region });
     }
   }
   const regions: ProposedRegion[] = [];

@@ -1,5 +1,4 @@
 import { PresageError } from '../../core/errors.ts';
-import { getOrCreate } from '../../core/maps.ts';
 import type { Application, HeightContext, Included, Proposed, Transition } from '../agreement/steps.ts';
 import type { Committees } from './committees.ts';
 import { decodeProposal, type ForecastProposal, proposalBytesMax } from './proposal.ts';
@@ -37,7 +36,7 @@ export class ForecastApplication implements Application {
 
   /** Decodes a state. Throws `WIRE_*`. */
   stateOf(encoded: Uint8Array): DecidedState {
-    return getOrCreate(this.#states, encoded, () => decodeState(encoded));
+    return this.#states.getOrInsertComputed(encoded, () => decodeState(encoded));
   }
 
   /** Decodes an included proposal, for display. Undefined if it is empty. */

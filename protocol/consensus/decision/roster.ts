@@ -205,7 +205,7 @@ export function applyOperations(
   trust: ClusterTrust,
 ): RosterChange {
   const effects = new OperationEffects(state, trust);
-  const distinct = new Map(operations.map((one) => [Buffer.from(one).toString('hex'), one]));
+  const distinct = new Map(operations.map((one) => [one.toHex(), one]));
   for (const [, operation] of [...distinct].sort(([a], [b]) => byBytes(a, b))) {
     try {
       effects.apply(decodeOperation(operation));

@@ -74,11 +74,12 @@ export function readPurgeRow1(data: Uint8Array): Purge1 | PurgeSummary1 {
     issuer,
     seq,
     kind: 'purge',
-    body: { target: { kind: KINDS[kind], site: hex(site), scope: hex(scope), length }, soft: soft === 1 },
+    body: {
+      target: { kind: KINDS[kind], site: site.toHex(), scope: scope.toHex(), length },
+      soft: soft === 1,
+    },
     id: hash('sha256', body).slice(0, 16),
     bytes: body,
     signature,
   };
 }
-
-const hex = (data: Uint8Array): string => Buffer.from(data).toString('hex');

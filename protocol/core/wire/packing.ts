@@ -66,8 +66,7 @@ export const pack = <S extends v.GenericSchema>(schema: S, value: Value<S>): unk
   packerOf(schema)(value);
 
 function compiled(node: Node): Pack {
-  const packer = packers.get(node) ?? compile(node);
-  packers.set(node, packer);
+  const packer = packers.getOrInsertComputed(node, () => compile(node));
   return packer;
 }
 

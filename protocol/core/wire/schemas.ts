@@ -24,7 +24,7 @@ export const bytes = (max: number, min = 0): Wire<Uint8Array> =>
 export const hex = (schema: Wire<Uint8Array>): Wire<string> =>
   converted(
     schema,
-    (b) => Buffer.from(b).toString('hex'),
+    (b) => b.toHex(),
     (digits) => Buffer.from(digits, 'hex'),
   );
 

@@ -206,8 +206,7 @@ export class RequestSequences<File, Peer> {
       const file = files[index + distance]!;
       if (this.#surroundings.has(file)) continue;
       const sort = 32 * shared + Math.clz32(distance);
-      const tally = tallies.get(sort) ?? new PredictionTally();
-      tallies.set(sort, tally);
+      const tally = tallies.getOrInsertComputed(sort, () => new PredictionTally());
       this.#predictions.add(file, tally, now);
       if (tally.chance >= CHANCE_MIN) likely.push({ site, file, chance: tally.chance, source });
     }

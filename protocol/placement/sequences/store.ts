@@ -55,8 +55,7 @@ export class SequenceStore<File, Peer> {
   /** Adds a sequence with at least one file. */
   open(site: SiteId, files: Iterable<File>, source?: Peer, hasMore = false): RequestSequence<File, Peer> {
     const sequence: RequestSequence<File, Peer> = { site, files: [], source, hasMore };
-    const chapter = this.#chapters.get(site) ?? { sequences: [], steps: 0 };
-    this.#chapters.set(site, chapter);
+    const chapter = this.#chapters.getOrInsertComputed(site, () => ({ sequences: [], steps: 0 }));
     chapter.sequences.push(sequence);
     for (const file of files) this.#append(chapter, sequence, file);
     this.#trim();

@@ -1,6 +1,5 @@
 import { PresageError } from '../../core/errors.ts';
 import { key16Of, type PopId, type SiteId } from '../../core/ids.ts';
-import { getOrCreate } from '../../core/maps.ts';
 import { highest } from '../../core/ports/limits.ts';
 import type { Random } from '../../core/ports/random.ts';
 import type { PurgeFence, Replica, Validity } from '../../core/replica.ts';
@@ -291,7 +290,7 @@ export class PurgeSet implements NoticeKind<Purge> {
 
   #budgetOf(issuer: PopId | undefined, now: number): PurgeBudget {
     const factor = issuer === this.#options.self ? 1 : PEER_BURST_FACTOR;
-    return getOrCreate(this.#budgets, issuer, () => new PurgeBudget(factor, now));
+    return this.#budgets.getOrInsertComputed(issuer, () => new PurgeBudget(factor, now));
   }
 
   /** Takes the budget for a purge that this PoP is about to issue. See `PurgeBudget.take`. */
@@ -459,8 +458,8 @@ export class PurgeSet implements NoticeKind<Purge> {
     issuer.entries.add(entry);
     if (soft) issuer.soft += 1;
     this.noteIssued(purge.issuer, purge.seq);
-    const byIssuer = getOrCreate(this.#scopes, target.scope, () => new Map<PopId, ScopePurges>());
-    const slot = getOrCreate(byIssuer, purge.issuer, (): ScopePurges => ({}));
+    const byIssuer = this.#scopes.getOrInsertComputed(target.scope, () => new Map<PopId, ScopePurges>());
+    const slot = byIssuer.getOrInsertComputed(purge.issuer, (): ScopePurges => ({}));
     slot[soft ? 'soft' : 'hard'] = entry;
     if (isSiteWide(target)) issuer.siteWide.set(target.site, slot);
     this.#index(target, ordinal, 1);
@@ -469,8 +468,7 @@ export class PurgeSet implements NoticeKind<Purge> {
   /** Notes a purge by tag or prefix at its site. `uses`: how often `#unindex` will be called for it. */
   #index(target: PurgeTarget, ordinal: number, uses: number): void {
     if (target.kind === 'url') return;
-    const site = getOrCreate(
-      this.#sites,
+    const site = this.#sites.getOrInsertComputed(
       target.site,
       (): SitePurges => ({
         prefixLengths: new Map(),

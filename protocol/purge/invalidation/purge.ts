@@ -74,7 +74,7 @@ export function encodePurge({ target: { kind, site, scope, length }, soft }: Pur
 /** Throws `WIRE_*`. */
 export function decodePurge(data: Uint8Array): Purge {
   const [kind, site, scope, length, soft] = decode(data, PURGE);
-  return { target: targetOf(kind, hex(site), hex(scope), length), soft };
+  return { target: targetOf(kind, site.toHex(), scope.toHex(), length), soft };
 }
 
 /** `kind` is an index of `PURGE_KINDS`. Throws `WIRE_SCHEMA`. */
@@ -86,8 +86,6 @@ export function targetOf(kind: number, site: string, scope: string, length: numb
     throw new PresageError('WIRE_SCHEMA', 'a long prefix is not shortened');
   return { kind: name, site, scope, length };
 }
-
-const hex = (data: Uint8Array) => Buffer.from(data).toString('hex');
 
 /** Whether a purge concerns all content of a site. */
 export const isSiteWide = ({ kind, length }: PurgeTarget): boolean => kind === 'prefix' && length === 0;

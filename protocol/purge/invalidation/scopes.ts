@@ -1,7 +1,6 @@
 import { PresageError } from '../../core/errors.ts';
 import { hmacHex } from '../../core/hmac.ts';
 import { type Key16, key16Of, type PopId, type ResourceKey, type SiteId } from '../../core/ids.ts';
-import { getOrCreate } from '../../core/maps.ts';
 import { fetchersOf, type Replica } from '../../core/replica.ts';
 import { sliceOf } from '../../core/slices.ts';
 import { TAGS_LENGTH_MAX } from '../../core/wire/http-metadata.ts';
@@ -61,7 +60,7 @@ export class SiteScopes {
   }
 
   fetcher(pop: PopId): string {
-    return getOrCreate(this.#fetchers, pop, () => this.tag(fetcherTag(pop)));
+    return this.#fetchers.getOrInsertComputed(pop, () => this.tag(fetcherTag(pop)));
   }
 
   prefix(prefix: string): string {

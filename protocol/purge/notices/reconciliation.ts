@@ -1,5 +1,4 @@
 import type { PopId } from '../../core/ids.ts';
-import { getOrCreate } from '../../core/maps.ts';
 import type { Ledger } from './ledger.ts';
 import {
   expectReply,
@@ -100,7 +99,7 @@ export class Reconciliation {
           shared.push(id);
           continue;
         }
-        getOrCreate(wanted, issuer, () => []).push(id);
+        wanted.getOrInsertComputed(issuer, () => []).push(id);
         count += 1;
         if (count < MAX_NOTICES_PER_FRAME) continue;
         this.#queue.push({ type: 'fetch', wanted });

@@ -159,8 +159,7 @@ export class CatalogueExchange {
     if (known && newer(known, version) === known) return true;
     if (version.content === (held ?? known)?.content) return true;
     if (held && !this.#isAllowed(author, held.site)) return false;
-    const budget = this.#budgets.get(author) ?? new TokenBucket(OUTDATING, now.real);
-    this.#budgets.set(author, budget);
+    const budget = this.#budgets.getOrInsertComputed(author, () => new TokenBucket(OUTDATING, now.real));
     return budget.take(now.real);
   }
 

@@ -1,5 +1,4 @@
 import type { BlobHash, Key16 } from '../../core/ids.ts';
-import { getOrCreate } from '../../core/maps.ts';
 import type { Random } from '../../core/ports/random.ts';
 import { EvictableMap } from '../../placement/least-utility.ts';
 import type { HeldReplica } from './held-replica.ts';
@@ -54,7 +53,8 @@ export class Inventory {
     this.#replicas.set(replica.id, replica);
     this.#variants.set(replica.key16, [...this.get(replica.key16), replica]);
     this.#memoryBytes += memoryOf(replica);
-    if (!replica.body) getOrCreate(this.#byBlob, replica.content, () => new Set<HeldReplica>()).add(replica);
+    if (!replica.body)
+      this.#byBlob.getOrInsertComputed(replica.content, () => new Set<HeldReplica>()).add(replica);
   }
 
   /** Returns the removed replica. */

@@ -1,7 +1,6 @@
 import * as v from 'valibot';
 import { PresageError } from '../../core/errors.ts';
 import type { BlobHash, PopId } from '../../core/ids.ts';
-import { getOrCreate } from '../../core/maps.ts';
 import { gossipTopic } from '../../core/ports/gossip.ts';
 import { streamProtocol } from '../../core/ports/streams.ts';
 import type { PurgeFence } from '../../core/replica.ts';
@@ -87,7 +86,7 @@ interface IndexedRows {
 
 function indexed(list: readonly CatalogueRow[]): IndexedRows {
   const index = new Map<PopId, number>();
-  const of = (pop: PopId) => getOrCreate(index, pop, () => index.size);
+  const of = (pop: PopId) => index.getOrInsertComputed(pop, () => index.size);
   const packed = list.map(({ id, held, version }) => ({
     key16: key16OfVariant(id),
     variant: hashOfVariant(id),

@@ -92,7 +92,7 @@ export function signBatch(statements: readonly Statement[], key: KeyObject): Rep
     signer,
     reliesOn,
     receivedAt,
-    path: new Uint8Array(Buffer.from(path, 'hex')),
+    path: Uint8Array.fromHex(path),
     bytes: signed,
   }));
 }
@@ -104,7 +104,7 @@ export class SignatureVerifier {
 
   isValid(replica: SignedReplica, signature: ReplicaSignature): boolean {
     const { signer, reliesOn, receivedAt } = signature;
-    const path = Buffer.from(signature.path).toString('hex');
+    const path = signature.path.toHex();
     let root = leafOf({ signer, reliesOn, receivedAt, replica });
     for (let at = 0; at < path.length; at += HASH_DIGITS)
       root = parentOf(root, path.slice(at, at + HASH_DIGITS));

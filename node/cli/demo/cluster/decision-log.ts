@@ -32,8 +32,11 @@ export class DecisionLog {
   readonly #heights = new Map<number, Record<DecidedPart, Map<string, Set<string>>>>();
 
   add(pop: string, { height, hash, stateHash, planHash }: DecisionHashes): void {
-    const known = this.#heights.get(height) ?? { header: new Map(), state: new Map(), plan: new Map() };
-    this.#heights.set(height, known);
+    const known = this.#heights.getOrInsertComputed(height, () => ({
+      header: new Map(),
+      state: new Map(),
+      plan: new Map(),
+    }));
     const values = { header: hash, state: stateHash, plan: planHash };
     for (const part of PARTS) {
       const value = values[part];

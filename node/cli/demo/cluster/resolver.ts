@@ -2,7 +2,6 @@ import { createSocket, type Socket } from 'node:dgram';
 import * as dnsPacket from 'dns-packet';
 import { attempt } from '../../../../protocol/core/attempt.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
-import { getOrCreate } from '../../../../protocol/core/maps.ts';
 
 export interface NameServer {
   readonly address: string;
@@ -58,7 +57,7 @@ export class DemoResolver {
     const key = cacheKey(name, client, this.#scopes.get(name) ?? CLIENT_PREFIX_BITS);
     const kept = this.#cache.get(key);
     if (kept !== undefined && kept.until > Date.now()) return kept.addresses;
-    return getOrCreate(this.#inFlight, key, () =>
+    return this.#inFlight.getOrInsertComputed(key, () =>
       this.#query(name, client).finally(() => this.#inFlight.delete(key)),
     );
   }

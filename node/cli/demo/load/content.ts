@@ -1,5 +1,4 @@
 import { createHash } from 'node:crypto';
-import { getOrCreate } from '../../../../protocol/core/maps.ts';
 import { seededRandom } from '../../../../protocol/core/ports/random.ts';
 
 /** A file of the demo's origin. */
@@ -92,6 +91,6 @@ export class ExpectedContent {
     const file = this.#files.get(path);
     if (file === undefined) return undefined;
     const key = `${version} ${path}`;
-    return getOrCreate(this.#hashes, key, () => sha256(bodyOf(file, version)));
+    return this.#hashes.getOrInsertComputed(key, () => sha256(bodyOf(file, version)));
   }
 }

@@ -1,6 +1,5 @@
 import { coded, PresageError } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
-import { getOrCreate } from '../../../../protocol/core/maps.ts';
 import { isDenial } from '../../../../protocol/core/origin-statuses.ts';
 import { highest } from '../../../../protocol/core/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../../protocol/core/ports/metrics.ts';
@@ -173,7 +172,7 @@ export class ParentClient {
   }
 
   #linkTo(pop: PopId): ParentLink {
-    return getOrCreate(this.#links, pop, () => new ParentLink(pop, this.#deps));
+    return this.#links.getOrInsertComputed(pop, () => new ParentLink(pop, this.#deps));
   }
 
   /** Throws if this PoP would not take content from that one, or has no place left there. */
