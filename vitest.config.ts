@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { defineConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
-import { RELEASE_ONLY } from './test/suites/files.ts';
+import { IN_CI, RELEASE_ONLY } from './test/suites/files.ts';
 
 // The workers share the compile cache of the daemons, so each module has its types stripped only once.
 process.env.NODE_COMPILE_CACHE ??= join(import.meta.dirname, 'node_modules/.cache/presage');
@@ -54,6 +54,7 @@ const project = (
     name,
     include: [`test/${name}/**/*.test.ts`],
     ...options,
+    tags: [{ name: 'long', description: 'Left to `npm run test:release`' }],
     testTimeout,
     isolate,
     setupFiles: [
@@ -94,7 +95,7 @@ export default defineConfig({
       project('sim', 900_000),
       project('e2e', 300_000),
       project('compat', 180_000),
-      project('system', 600_000, true, { exclude: RELEASE_ONLY }),
+      project('system', 600_000, true, { include: IN_CI }),
       project('release', 1_800_000, true, { include: RELEASE_ONLY }),
     ],
   },

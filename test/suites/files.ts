@@ -1,8 +1,37 @@
 import { globSync, readFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { dirname, join } from 'node:path';
 import { ROOT } from '../support/package.ts';
 
 const inSystem = (names: readonly string[]): string[] => names.map((name) => `test/system/${name}.test.ts`);
+
+/** The system tests of CI. All others belong to `npm run test:release`. */
+export const IN_CI = inSystem([
+  // SECURITY.md cites these.
+  'apply',
+  'client',
+  'dashboard',
+  'disk-faults',
+  'exhaustion',
+  'hostile-clients',
+  'provenance',
+  // These run the commands of the README and the tutorials.
+  'demo',
+  'docs/docs',
+  'docs/runbooks',
+  'package',
+  'real/rollout/guide',
+  'real/rollout/images',
+  // These cross the main mechanisms with real daemons.
+  'cluster/cluster',
+  'edge-threads',
+  'kill',
+  'migrations/migration',
+  'mission',
+  'private-sites',
+  'slices',
+]);
+
+export const RELEASE_ONLY = globSync('test/system/**/*.test.ts', { cwd: ROOT, exclude: IN_CI }).sort();
 
 /** Files that boot machines or install from the registry. */
 export const CONTAINERS = inSystem(['debian', 'install']);
@@ -18,44 +47,25 @@ export const ALONE = inSystem([
   'steering/steering',
 ]);
 
-/** Files that only `npm run test:release` runs. Every file that is not listed belongs to `npm run test:all`. */
-export const RELEASE_ONLY = [
-  ...CONTAINERS,
-  ...ALONE,
-  ...inSystem([
-    // Their programs need `.ci/install --long`.
-    'completion',
-    'real/file-hosts',
-    'real/folders',
-    'real/zchunk',
-    // CI has no time for these.
-    'churn',
-    'cluster/members',
-    'cluster/theseus',
-    'fronts/ats',
-    'fronts/lease',
-    'fronts/varnish',
-    'migrations/kill',
-    'preload/huge',
-    'real/apt',
-    'real/mistakes',
-    'real/npm',
-    'real/odd-repositories',
-    'real/premiere',
-    'real/first-viewers',
-    'top',
-  ]),
-];
-
-/** Returns the test files that match `pattern`, or import a module of `test/` that does. */
+/**
+ * Returns the test files whose path or code matches `pattern`. A file includes the modules that it imports from its own
+ * folder or below, such as its scenarios. Those of other folders serve many subjects, and would select almost every file.
+ */
 export function filesWith(pattern: RegExp): string[] {
-  const modules = globSync('test/**/*.ts', { cwd: ROOT }).map((path) => {
-    const text = readFileSync(resolve(ROOT, path), 'utf8');
-    const imports = [...text.matchAll(/^(?!import type).* from '(\.[^']+)';$/gm)];
-    return { path, text, imports: imports.map(([, to = '']) => join(dirname(path), to)) };
-  });
-  const found = new Set(modules.filter(({ text }) => pattern.test(text)).map(({ path }) => path));
-  for (const one of found)
-    for (const { path, imports } of modules) if (imports.includes(one)) found.add(path);
-  return [...found].filter((path) => path.endsWith('.test.ts')).sort();
+  const modules = new Map(
+    globSync('test/**/*.ts', { cwd: ROOT }).map((path) => {
+      const text = readFileSync(join(ROOT, path), 'utf8');
+      const imports = [...text.matchAll(/ from '(\.[^']+)';$/gm)].map(([, to = '']) =>
+        join(dirname(path), to),
+      );
+      return [path, { imports, matches: pattern.test(path) || pattern.test(text) }];
+    }),
+  );
+  function matches(file: string): boolean {
+    const own = new Set([file]);
+    for (const path of own)
+      for (const to of modules.get(path)?.imports ?? []) if (to.startsWith(`${dirname(file)}/`)) own.add(to);
+    return own.values().some((path) => modules.get(path)?.matches);
+  }
+  return [...modules.keys()].filter((path) => path.endsWith('.test.ts') && matches(path)).sort();
 }

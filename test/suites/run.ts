@@ -1,21 +1,11 @@
-import { spawnSync } from 'node:child_process';
 import { randomInt } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { Argument, Command } from 'commander';
-import { findCommit } from '../../node/platform/commit.ts';
 import { table } from '../../node/platform/terminal.ts';
 import { ROOT } from '../support/package.ts';
-import { FAILURES } from './failures.ts';
 import { FIXED_PARTS, releaseParts } from './parts.ts';
-
-// Runs the parts of `test:all` or `test:release` in order. A failure stops no later part, so one run shows all failures.
-
-interface Outcome {
-  readonly result: 'passed' | 'FAILED';
-  readonly seconds: number;
-  readonly commit: string | undefined;
-}
+import { type Outcome, runParts } from './runner.ts';
 
 /** The state of a run, which is saved after each part. */
 interface Progress {
@@ -70,26 +60,18 @@ const due = partsFor(seed).filter(({ name }) =>
 const title = `test:${suite}${isRelease ? `, seed ${seed}` : ''}`;
 
 mkdirSync(dirname(file), { recursive: true });
-writeFileSync(FAILURES, '');
 for (const { name } of due) delete outcomes[name];
 save();
-for (const { name, command } of due) {
-  console.log(`\n=== ${title}: ${name}\n$ ${command}`);
-  const [startedAt, commit] = [performance.now(), findCommit()];
-  const { status } = spawnSync(command, { cwd: ROOT, shell: true, stdio: 'inherit' });
-  const seconds = Math.round((performance.now() - startedAt) / 1000);
-  outcomes[name] = { result: status === 0 ? 'passed' : 'FAILED', seconds, commit };
+const isGreen = await runParts(title, due, ({ name }, outcome) => {
+  outcomes[name] = outcome;
   save();
-  console.log(`=== ${name} ${outcomes[name].result} after ${seconds} s`);
-}
+});
 
 const rows = listed.map(({ name }) => {
-  const { result = 'not run', seconds = '', commit = '' } = outcomes[name] ?? {};
-  return [name, result, seconds, commit];
+  const { result = 'not run', seconds = '', busySeconds = '', commit = '' } = outcomes[name] ?? {};
+  return [name, result, seconds, busySeconds, commit];
 });
-const total = Object.values(outcomes).reduce((sum, { seconds }) => sum + seconds, 0);
-process.stdout.write(readFileSync(FAILURES));
-console.log(`\n=== ${title}: ${total} s\n${table(['part', 'result', 'seconds', 'commit'], rows)}`);
+console.log(table(['part', 'result', '>seconds', '>processor', 'commit'], rows));
 if (!listed.every(({ name }) => hasPassed(name)))
   console.log(`To run the rest: ${program.name()} --continue`);
-process.exitCode = due.every(({ name }) => hasPassed(name)) ? 0 : 1;
+process.exitCode = isGreen ? 0 : 1;

@@ -23,7 +23,7 @@ export const findProgram = (name: string): string | undefined =>
 export function available(
   what: string,
   isThere: boolean,
-  hint = '.ci/install installs what the tests need',
+  hint = '`.ci/install --long` installs what the tests need',
 ): boolean {
   if (isThere) return true;
   const problem = `${what} is missing; ${hint}`;
@@ -35,6 +35,3 @@ export function available(
 /** Whether all these programs are installed; see `available`. */
 export const installed = (...names: readonly string[]): boolean =>
   names.every((name) => available(name, findProgram(name) !== undefined));
-
-/** Whether files add their cases for `npm run test:release`. `.ci/install --long` installs their programs. */
-export const IS_LONG = process.env.TEST_LONG === '1';

@@ -10,7 +10,7 @@ import { startOrigin, type TestOrigin } from '../e2e/origin.ts';
 import { expectAccessible } from '../support/accessibility.ts';
 import { launchBrowser, openView } from '../support/browser.ts';
 import { freePort } from '../support/ports.ts';
-import { IS_LONG, installed } from '../support/programs.ts';
+import { installed } from '../support/programs.ts';
 import { elapse } from '../support/real-time.ts';
 
 const HOST = 'files.example';
@@ -202,7 +202,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await Promise.all([fail(), get(1, '/other')]);
     await shows('.urls tr', /GET files\.example\/cart&lt;b.*pop1.*500/s);
     expect(await page.locator('main').textContent()).not.toMatch(/secret|\/other/);
-    if (IS_LONG) await expectAccessible(page);
+    await expectAccessible(page);
   });
 
   it('shows what the clients of a site have waited for at all PoPs', async () => {

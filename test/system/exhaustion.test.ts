@@ -7,7 +7,7 @@ import { peakMiBOf } from '../bench/crowds/contenders.ts';
 import { type Daemon, http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { GREETING, get, initialWindow, join } from '../integration/http/http2/raw-client.ts';
 import { startOrigin } from '../integration/http/origin.ts';
-import { IS_LONG } from '../support/programs.ts';
+import { longIf } from '../support/long.ts';
 import { elapse } from '../support/real-time.ts';
 import { hasLoopbackNetwork } from '../support/system.ts';
 
@@ -88,20 +88,25 @@ describe.runIf(hasLoopbackNetwork()).each([
 ])('A PoP that serves clients in %s', (_, threads, memoryMiB) => {
   const flags = ['--http-threads', threads, '--memory-total', `${memoryMiB}MiB`];
 
-  it.each([['at once', 'soon'], ...(IS_LONG ? [['all together, after the last connection', 'late']] : [])])(
-    'serves others within its memory, beside 128 unread streams on each of 2,000 connections, answered %s',
-    async (_, folder) => {
-      const late = Promise.withResolvers<void>();
-      const pop = await start(flags, undefined, late.promise);
-      const streams = (number: number) =>
-        Array.from({ length: 128 }, (_, at) => get(2 * at + 1, `/private/${folder}/${number}/${at}`));
-      await attack(pop, 2_000, (number) => join(GREETING, initialWindow(0), ...streams(number)));
-      await expect.poll(() => rejected(pop, 'thread.buffers')).toBeGreaterThan(0);
-      late.resolve();
-      for (let round = 0; round < 10; round += 1) await visit(pop, `page${round}`);
-      expect(await peakMiBOf(pop.process.pid)).toBeLessThanOrEqual(memoryMiB);
-    },
-  );
+  for (const [when, folder] of [
+    ['at once', 'soon'],
+    ['all together, after the last connection', 'late'],
+  ])
+    it(
+      `serves others within its memory, beside 128 unread streams on each of 2,000 connections, answered ${when}`,
+      longIf(folder === 'late'),
+      async () => {
+        const late = Promise.withResolvers<void>();
+        const pop = await start(flags, undefined, late.promise);
+        const streams = (number: number) =>
+          Array.from({ length: 128 }, (_, at) => get(2 * at + 1, `/private/${folder}/${number}/${at}`));
+        await attack(pop, 2_000, (number) => join(GREETING, initialWindow(0), ...streams(number)));
+        await expect.poll(() => rejected(pop, 'thread.buffers')).toBeGreaterThan(0);
+        late.resolve();
+        for (let round = 0; round < 10; round += 1) await visit(pop, `page${round}`);
+        expect(await peakMiBOf(pop.process.pid)).toBeLessThanOrEqual(memoryMiB);
+      },
+    );
 
   it('serves others within its memory, beside unread pipelines', async () => {
     const pop = await start(flags);

@@ -8,7 +8,7 @@ import { httpsOf, type Pebble, startPebble } from '../acme/pebble.ts';
 import { startResolver } from '../acme/resolver.ts';
 import { type Daemon, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { freePort } from '../support/ports.ts';
-import { IS_LONG, installed } from '../support/programs.ts';
+import { installed } from '../support/programs.ts';
 
 const NAME = 'www.example.test';
 const HMAC_KEY = randomBytes(32).toString('base64url');
@@ -89,7 +89,7 @@ describe.runIf(installed('pebble', 'openssl'))('An order at Pebble', () => {
     await expectOneCertificate([], renew);
   });
 
-  describe.each(IS_LONG ? STEPS : (['finalize-order'] as const))('yields one certificate if %s', (step) => {
+  describe.each(STEPS)('yields one certificate if %s', (step) => {
     it.each([
       ['gets 503', false, 503],
       ['gets 404', false, 404],
@@ -98,13 +98,13 @@ describe.runIf(installed('pebble', 'openssl'))('An order at Pebble', () => {
       expectOneCertificate([{ step, arrives, act: async () => status }], renew),
     );
 
-    it.runIf(IS_LONG && OPEN.includes(step))('fails until the attempt is given up', () =>
+    it.runIf(OPEN.includes(step))('fails until the attempt is given up', () =>
       expectOneCertificate(Array(4).fill({ step, arrives: false, act: async () => 503 }), () =>
         expect(renew()).rejects.toThrow('503'),
       ),
     );
 
-    it.each(IS_LONG && step === 'finalize-order' ? [false, true] : [true])(
+    it.each(step === 'finalize-order' ? [false, true] : [true])(
       'ends with kill -9 (request arrived: %s)',
       (arrives) => {
         const killed = Promise.withResolvers<unknown>();

@@ -7,9 +7,8 @@ import { expect, it, onTestFinished } from 'vitest';
 import { scratch, startDaemon } from '../e2e/daemon.ts';
 import { presage } from '../support/command.ts';
 import { freePort } from '../support/ports.ts';
-import { IS_LONG } from '../support/programs.ts';
 
-const SITES = IS_LONG ? 1_000 : 300;
+const SITES = 1_000;
 
 async function originWith(status: number): Promise<string> {
   const server = createServer((_, response) => response.writeHead(status).end('page')).listen(

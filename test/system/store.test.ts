@@ -6,7 +6,6 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin } from '../e2e/origin.ts';
-import { IS_LONG } from '../support/programs.ts';
 
 const pathsOf = (name: string, count: number, bytes: number): string[] =>
   Array.from({ length: count }, (_, at) => `/${bytes}/${name}-${at}.bin`);
@@ -143,7 +142,7 @@ describe('The store of a running PoP', () => {
     },
   );
 
-  it.runIf(IS_LONG).each([
+  it.each([
     { purges: 3_000, isKept: true, restarts: true },
     { purges: 12_000, isKept: false, restarts: true },
     { purges: 8_000, isKept: true, restarts: false },

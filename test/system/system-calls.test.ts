@@ -6,7 +6,7 @@ import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { http, PRESAGE, scratch, startDaemon } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin } from '../e2e/origin.ts';
 import { ROOT } from '../support/package.ts';
-import { IS_LONG, installed } from '../support/programs.ts';
+import { installed } from '../support/programs.ts';
 
 const UNIT = readFileSync(join(ROOT, 'node/examples/systemd/presage.service'), 'utf8');
 
@@ -62,7 +62,7 @@ describe.runIf(installed('systemd-analyze', 'python3'))('The system call filter 
 
   it.each([
     { blocked: ['mincore', 'cachestat', 'openat2'], off: ['extents', 'opens'] },
-    ...(IS_LONG ? [{ blocked: [], off: [] }] : []),
+    { blocked: [], off: [] },
   ])('lets a PoP without $blocked serve ranges cheaply, and name what is off', async ({ blocked, off }) => {
     const [origin, dataDir, size] = [await startOrigin(), scratch(onTestFinished), 1_000_000];
     origin.sizeOf = () => size;
@@ -91,7 +91,7 @@ describe.runIf(installed('systemd-analyze', 'python3'))('The system call filter 
     // `reads` depends on the file system.
     const found = (await status()).fastPathsOff?.filter(({ name }) => name !== 'reads') ?? [];
     expect(found.map(({ name }) => name)).toEqual(off);
-    for (const command of IS_LONG ? ['status', 'doctor'] : []) {
+    for (const command of ['status', 'doctor']) {
       const { stdout } = spawnSync(process.execPath, [PRESAGE, command, '--data-dir', dataDir], {
         cwd: ROOT,
       });

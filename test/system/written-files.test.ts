@@ -3,7 +3,6 @@ import { expect, it, onTestFinished } from 'vitest';
 import { startCluster } from '../e2e/cluster.ts';
 import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { FileOrigin, MIB } from '../support/file-origin.ts';
-import { IS_LONG } from '../support/programs.ts';
 
 const METHODS = ['PUT', 'POST'];
 
@@ -46,7 +45,7 @@ it('serves no old slice after a restart and writes that keep size and ETag', asy
     expect(await (await write(pop, method))(pop), method).toBe(true);
 });
 
-it.each(IS_LONG ? [0, 1] : [0])('nor does a cluster, if the write goes through PoP %i', async (writer) => {
+it.each([0, 1])('nor does a cluster, if the write goes through PoP %i', async (writer) => {
   const { url, store, write } = await begin();
   const { pops, restart, meshed } = await startCluster(scratch(onTestFinished), 2, {
     origin: url,

@@ -1,7 +1,7 @@
 import { execFile, spawn } from 'node:child_process';
 import { join, resolve } from 'node:path';
 import { Readable } from 'node:stream';
-import { awaitReady, type Daemon } from '../../e2e/daemon.ts';
+import { awaitReady, type Daemon, PRESAGE } from '../../e2e/daemon.ts';
 import { presage } from '../../support/command.ts';
 
 export interface Outcome {
@@ -23,8 +23,7 @@ export interface Program {
 const environment = () =>
   Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('PRESAGE_')));
 
-export function programIn(root: string): Program {
-  const main = join(root, 'node/presage.ts');
+export function programIn(root: string, main = join(root, 'node/presage.ts')): Program {
   return {
     root,
     run: (args, input = '') =>
@@ -47,7 +46,7 @@ export function programIn(root: string): Program {
 
 /** This checkout. Its commands run in the calling process, which saves a start of Node for each. */
 export const TODAY: Program = {
-  ...programIn(resolve(import.meta.dirname, '../../..')),
+  ...programIn(resolve(import.meta.dirname, '../../..'), PRESAGE),
   run: (args, input = '') => presage(args, { stdin: Readable.from([Buffer.from(input)]) }),
 };
 

@@ -10,18 +10,14 @@ const MIXED_PURGES = 14;
 const keptAt = ({ name }: Pop): string[] =>
   Array.from({ length: 20 }, (_, index) => `/kept/${name}/${index < 3 ? 'large' : ''}${index}`);
 
-/** Upgrades `count` PoPs from the release in `old` to the checkout, one at a time. */
-export async function rollingUpgrade(
-  old: string,
-  directory: string,
-  origin: Origin,
-  report: Report,
-  count: number,
-) {
-  const cluster = new Cluster(directory, origin.url, count);
+const COUNT = 5;
+
+/** Upgrades PoPs from the release in `old` to the checkout, one at a time. */
+export async function rollingUpgrade(old: string, directory: string, origin: Origin, report: Report) {
+  const cluster = new Cluster(directory, origin.url, COUNT);
   report.step('starting the cluster');
   await cluster.found(old);
-  await cluster.start(Array(count).fill(old));
+  await cluster.start(Array(COUNT).fill(old));
   const { pops } = cluster;
   /** Returns a description of the response, unless it is a hit with the stored body. */
   const missOf = async (pop: Pop, path: string): Promise<string[]> => {
@@ -31,7 +27,7 @@ export async function rollingUpgrade(
     return isHit ? [] : [`${path}: ${text.length} characters, ${status}`];
   };
   await decideTogether(pops);
-  report.step(`${count} PoPs of the old release decide together`);
+  report.step(`${COUNT} PoPs of the old release decide together`);
   await Promise.all(
     pops.flatMap((pop) =>
       keptAt(pop).map((path) =>
@@ -87,7 +83,7 @@ export async function rollingUpgrade(
   await cluster.stop();
 
   const { requests, atStoppingPop, purges } = load.counts;
-  const kept = count * keptAt(pops[0]!).length;
+  const kept = COUNT * keptAt(pops[0]!).length;
   report.none(`failed requests of ${requests}, besides ${atStoppingPop} at a stopping PoP`, load.failed);
   report.none(`stale responses after ${purges} purges`, load.stale);
   report.none('purges that a running PoP did not acknowledge', load.unacknowledged);

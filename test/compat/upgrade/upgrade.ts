@@ -11,18 +11,15 @@ import { startOrigin } from './load.ts';
 import { Report } from './report.ts';
 import { rollingUpgrade } from './rolling.ts';
 
-const USAGE = `Usage: npm run test:upgrade -- [COMMIT] [--short]
+const USAGE = `Usage: npm run test:upgrade -- [COMMIT]
 
 Upgrades five PoPs from COMMIT [${LATEST.slice(0, 8)}] to this checkout, one at a time, under load with purges. For another commit,
-checks that one PoP of it and three of the checkout all report that they do not work together. Needs Linux, git, tar and the npm registry.
-
-  --short  Upgrades three PoPs, and leaves out the large files`;
+checks that one PoP of it and three of the checkout all report that they do not work together. Needs Linux, git, tar and the npm registry.`;
 
 const execute = promisify(execFile);
 const git = (...args: string[]) => execute('git', args, { cwd: CHECKOUT });
 
-const isShort = process.argv.includes('--short');
-const [commit = LATEST, ...surplus] = process.argv.slice(2).filter((word) => word !== '--short');
+const [commit = LATEST, ...surplus] = process.argv.slice(2);
 if (commit.startsWith('-') || surplus.length > 0) {
   console.log(USAGE);
   process.exit(commit === '--help' ? 0 : 2);
@@ -52,8 +49,8 @@ await execute('npm', ['ci', '--omit=dev', '--prefer-offline', '--no-audit', '--n
 const hash = (await git('rev-parse', `${commit}^{commit}`)).stdout.trim();
 const origin = await startOrigin();
 try {
-  if (hash === LATEST && !isShort) await largeFiles(old, mkdtempSync(join(directory, 'large-')), report);
-  if (hash === LATEST) await rollingUpgrade(old, directory, origin, report, isShort ? 3 : 5);
+  if (hash === LATEST) await largeFiles(old, mkdtempSync(join(directory, 'large-')), report);
+  if (hash === LATEST) await rollingUpgrade(old, directory, origin, report);
   else await leftBehind(old, directory, origin, report);
 } catch (error) {
   report.check(String(error), false);

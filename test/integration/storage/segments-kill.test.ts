@@ -8,11 +8,10 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
-import { IS_LONG } from '../../support/programs.ts';
+import { longIf } from '../../support/long.ts';
 import { SEED } from '../../support/seed.ts';
 import { bodyOf, keyOf, openTestStore } from './segment-keys.ts';
 
-const ROUNDS = IS_LONG ? 100 : 4;
 const CHANGES_PER_ROUND = 2_000;
 
 const random = seededRandom(SEED);
@@ -41,15 +40,17 @@ async function killWriter(data: string, version: number): Promise<string[]> {
 }
 
 describe('SegmentStore', () => {
-  it(
-    'never returns a replaced or deleted entry after it was killed',
-    async () => {
+  for (const kills of [4, 100])
+    it(`never returns a replaced or deleted entry after ${kills} kills`, {
+      ...longIf(kills > 4),
+      timeout: 60_000 + 30_000 * kills,
+    }, async () => {
       const data = join(directory, 'data');
       /** Last acknowledged version of each key, negative for a deletion. */
       const acknowledged = new Map<number, number>();
       let version = 1;
       let found = 0;
-      for (let round = 0; round < ROUNDS; round += 1) {
+      for (let round = 0; round < kills; round += 1) {
         const unsure = new Map<number, number>();
         for (const line of await killWriter(data, version)) {
           const [isDone = 0, key = 0, value = 0] = line.split(' ').map(Number);
@@ -80,8 +81,6 @@ describe('SegmentStore', () => {
         }
         await store.close();
       }
-      expect(found).toBeGreaterThan(100 * ROUNDS);
-    },
-    60_000 + 30_000 * ROUNDS,
-  );
+      expect(found).toBeGreaterThan(100 * kills);
+    });
 });

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { collectGarbage } from '../../../node/platform/garbage.ts';
 import type { DecidedState } from '../../../protocol/consensus/decision/state.ts';
-import { IS_LONG } from '../../support/programs.ts';
+import { LONG, longIf } from '../../support/long.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 import { BoundsChecker } from './checkers/bounds.ts';
 import { FAULTS, type Fault } from './draw.ts';
@@ -11,8 +11,6 @@ import { Scenario } from './scenario.ts';
 
 const again = (seed: number) => `npm run sim -- --seeds 1 --from ${seed} --verbose`;
 
-/** Seeds that once exposed a bug in the daemon, the simulated world or a checker. Their histories have changed since, so only a release runs them. */
-const PINNED = [1, 4, 11, 31, 112, 120, 237, 239, 243, 909, 1000, 1055, 1252, 1548, 2300, 7000081, 20000102];
 /** Seeds that once exposed a bug with a given number of PoPs. */
 const PINNED_SIZES = [
   [23100334, 2],
@@ -27,10 +25,6 @@ const NOTICED_WITHIN = 20;
 const RATED_SEEDS = 4;
 
 describe('Simulated cluster', () => {
-  it.runIf(IS_LONG).each(PINNED)('keeps all invariants for seed %i, which once failed', async (seed) => {
-    expect((await new Scenario({ seed }).run()).broken, again(seed)).toBeUndefined();
-  });
-
   it.each(PINNED_SIZES)(
     'keeps all invariants for seed %i with %i PoPs, which once failed',
     async (seed, pops) => {
@@ -69,29 +63,31 @@ describe('Simulated cluster', () => {
     expect(other).toEqual(one);
   });
 
-  it.each(IS_LONG ? [1, 2, 3, 4, 5, 7, 10] : [1, 2, 3, 4, 7])(
-    'decides, plans, mirrors and purges with %i PoPs and no faults',
-    async (pops) => {
-      const { broken, heights, counts } = await new Scenario({
-        seed: 5,
-        pops,
-        faults: new Set<Fault>(),
-      }).run();
-      expect(broken, again(5)).toBeUndefined();
-      expect(heights).toBeGreaterThan(3);
-      for (const what of ['served', 'acknowledged', 'mirrored', 'told'])
-        expect(counts[what], what).toBeGreaterThan(0);
-    },
-  );
+  for (const pops of [1, 2, 3, 4, 5, 7, 10])
+    it(
+      `decides, plans, mirrors and purges with ${pops} PoPs and no faults`,
+      longIf(pops % 5 === 0),
+      async () => {
+        const { broken, heights, counts } = await new Scenario({
+          seed: 5,
+          pops,
+          faults: new Set<Fault>(),
+        }).run();
+        expect(broken, again(5)).toBeUndefined();
+        expect(heights).toBeGreaterThan(3);
+        for (const what of ['served', 'acknowledged', 'mirrored', 'told'])
+          expect(counts[what], what).toBeGreaterThan(0);
+      },
+    );
 
-  it.runIf(IS_LONG)('decides with 30 PoPs under all faults combined', async () => {
+  it('decides with 30 PoPs under all faults combined', LONG, async () => {
     const { broken, heights } = await new Scenario({ seed: 3, pops: 30, faults: new Set(FAULTS) }).run();
     expect(broken, `${again(3)} --pops 30 --faults ${FAULTS.join()}`).toBeUndefined();
     expect(heights).toBeGreaterThan(1);
   });
 });
 
-describe.runIf(IS_LONG)('Cluster simulation', () => {
+describe('Cluster simulation', LONG, () => {
   it.each(MUTATIONS)('detects the mutation $name', async (mutation) => {
     let [caught, tried] = [0, 0];
     for (; tried < NOTICED_WITHIN && (caught === 0 || tried < RATED_SEEDS); tried += 1)

@@ -1,11 +1,12 @@
 import { setImmediate } from 'node:timers/promises';
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { IS_LONG } from '../../support/programs.ts';
+import { longIf } from '../../support/long.ts';
 import { addressIn, revocationsOf, STALE_HOST } from '../cluster/operator.ts';
 import { SeededDraws } from '../world/random.ts';
 import { bodyAt, DistantCluster, FAR, NEAR, NEIGHBOR } from './world.ts';
 
-const SEEDS = IS_LONG ? 10 : 1;
+/** Seeds for each fault. CI plays the first. */
+const SEEDS = 10;
 /** The last one is sliced, if it has a validator. */
 const SIZES = [3_000_000, 7_000_000, 12_000_000];
 
@@ -70,17 +71,18 @@ describe.each(['parent', 'holder'])('A download from a %s', (source) => {
     (_, seed) => [names[seed % names.length]!, seed] as const,
   );
 
-  it.each(runs)('that %s is completed, with seed %i', async (fault, seed) => {
-    const draws = new SeededDraws(seed);
-    const size = draws.pick(SIZES);
-    const path = `/films/1~${size}.mp4`;
-    const pop = await start(source, path, draws.pick([true, false]));
-    expect(await download(path, draws.pick([1, 500_000, 1_500_000]), () => FAULTS[fault](pop))).toEqual([
-      1, 1, 1,
-    ]);
-    // The clients share the second source too, unless nothing can be stored.
-    if (!fault.includes('disk')) expect(cluster.origin.bytes).toBeLessThanOrEqual(2 * size);
-  });
+  for (const [fault, seed] of runs)
+    it(`that ${fault} is completed, with seed ${seed}`, longIf(seed >= names.length), async () => {
+      const draws = new SeededDraws(seed);
+      const size = draws.pick(SIZES);
+      const path = `/films/1~${size}.mp4`;
+      const pop = await start(source, path, draws.pick([true, false]));
+      expect(await download(path, draws.pick([1, 500_000, 1_500_000]), () => FAULTS[fault](pop))).toEqual([
+        1, 1, 1,
+      ]);
+      // The clients share the second source too, unless nothing can be stored.
+      if (!fault.includes('disk')) expect(cluster.origin.bytes).toBeLessThanOrEqual(2 * size);
+    });
 
   it('is cut if the next source has other bytes, and no validator', async () => {
     const path = '/films/1~24000000.mp4';

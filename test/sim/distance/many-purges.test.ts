@@ -7,7 +7,7 @@ import type { IssuedPurge } from '../../../protocol/purge/invalidation/purge.ts'
 import type { PurgeScope } from '../../../protocol/purge/invalidation/scopes.ts';
 import { NOTICES_PROTOCOL } from '../../../protocol/purge/notices/messages.ts';
 import { isOfKind } from '../../../protocol/purge/notices/notice.ts';
-import { IS_LONG } from '../../support/programs.ts';
+import { LONG } from '../../support/long.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
 import { VirtualDatabase } from '../world/database.ts';
 import { VirtualDisk } from '../world/disk.ts';
@@ -175,7 +175,7 @@ describe('A forgotten purge', () => {
   });
 });
 
-describe.runIf(IS_LONG)('Many purges', () => {
+describe('Many purges', LONG, () => {
   async function purgeUrls(count: number): Promise<void> {
     for (let done = 0; done < count; done += 128)
       await purge(

@@ -2,7 +2,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { contentRange, parseRanges } from '../../../node/http/semantics/ranges.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
-import { IS_LONG } from '../../support/programs.ts';
+import { LONG } from '../../support/long.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
 import type { Reply, ServerRequest } from '../world/server.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR } from './world.ts';
@@ -390,7 +390,7 @@ describe('Many writes', () => {
     expect(await read(NEIGHBOR, '/other', ...paths)).toEqual(['v1', ...current(paths)]);
   });
 
-  it.runIf(IS_LONG)('to 4,000 files and as many beacons cause no purge of the site', async () => {
+  it('to 4,000 files and as many beacons cause no purge of the site', LONG, async () => {
     await start();
     const parts = numbered(16, '/part').map((folder) => numbered(250, `${folder}/`));
     for (const paths of parts) await store(NEIGHBOR, '/other', ...paths);

@@ -3,7 +3,7 @@ import { DAY, drawPlot, HOUR, type Plot } from './plot.ts';
 import { type Opening, type Outcome, QUICK, SHIPPED, simulate } from './simulation.ts';
 
 /** The share of the promised openings that must be hits. */
-export const HITS_MIN = 0.95;
+const HITS_MIN = 0.95;
 
 export interface HabitsRun {
   readonly seeds: number;
@@ -16,10 +16,10 @@ export interface HabitsRun {
 /** A daily habit counts from its fourth peak, and a weekly one from its third. */
 const isLearned = ({ habit, nth }: Opening): boolean => nth >= (habit.rhythm === 'weekly' ? 3 : 4);
 
-export const promisedOf = ({ openings }: Outcome): Opening[] =>
+const promisedOf = ({ openings }: Outcome): Opening[] =>
   openings.filter((one) => isLearned(one) && one.habit.isPromised);
 
-export const shareOfHits = (openings: readonly Opening[]): number =>
+const shareOfHits = (openings: readonly Opening[]): number =>
   openings.filter(({ isHit }) => isHit).length / openings.length;
 
 /** Returns what has happened since the previous peak, and what is special about the file or its PoP. */

@@ -1,7 +1,7 @@
 import { afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { Hub, Machine } from '../../support/hub.ts';
-import { IS_LONG } from '../../support/programs.ts';
+import { LONG } from '../../support/long.ts';
 import { addressIn } from '../cluster/operator.ts';
 import { HOST, Publisher } from './world.ts';
 
@@ -63,7 +63,7 @@ describe('A tag that moves', () => {
   });
 });
 
-describe.runIf(IS_LONG)('A day with 20 tags', () => {
+describe('A day with 20 tags', LONG, () => {
   it.each([
     ['one machine that pulls once', 1, 1, 24, 24],
     ['six machines at one PoP', 1, 6, 4, 24],

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeAll, describe, expect, it } from 'vitest';
-import { IS_LONG } from '../../support/programs.ts';
+import { LONG } from '../../support/long.ts';
 import { Publisher } from './world.ts';
 
 let world: Publisher;
@@ -95,7 +95,7 @@ describe('An origin', () => {
   });
 });
 
-describe.runIf(IS_LONG)('A channel whose names need several messages', () => {
+describe('A channel whose names need several messages', LONG, () => {
   it('is compared by the PoP that takes over, and its new package is replicated', async () => {
     const channel = (count: number) => {
       const packages = Array.from(

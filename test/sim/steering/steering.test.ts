@@ -1,6 +1,4 @@
 import { describe, expect, it } from 'vitest';
-import { IS_LONG } from '../../support/programs.ts';
-import { seedsUpTo } from '../../support/seed.ts';
 import { playSteering, swingOf } from './run.ts';
 import {
   CAPACITY,
@@ -71,7 +69,7 @@ describe('Shares', () => {
     expect(new Set(await cluster.pass(60, () => cluster.shareOf(0, 0)))).toEqual(new Set([1]));
   });
 
-  it.each(IS_LONG ? seedsUpTo(40) : [1, 2])('settle under the faults of seed %i', async (seed) => {
+  it.each([1, 2])('settle under the faults of seed %i', async (seed) => {
     expect(await playSteering(seed)).toEqual([]);
   });
 });

@@ -11,7 +11,6 @@ import { bodyOf } from '../../e2e/origin.ts';
 import { resolve } from '../../e2e/resolver.ts';
 import { isAudit } from '../../support/audits.ts';
 import { freePort } from '../../support/ports.ts';
-import { IS_LONG } from '../../support/programs.ts';
 
 const HOST = 'files.example';
 const ADDRESSES = ['127.0.9.1', '127.0.9.2', '127.0.9.3'];
@@ -84,53 +83,50 @@ const warmed = (pop: Daemon, paths: readonly string[]) =>
   });
 
 describe('Warming', () => {
-  it.runIf(IS_LONG)(
-    'brings purged files back through a failing origin, and fills a new PoP before DNS names it',
-    async () => {
-      const origin = await startOrigin();
-      const cluster = await startCluster(scratch(onTestFinished), 3, {
-        waitsForPeers: true,
-        origin: origin.url,
-        addresses: ADDRESSES,
-        running: 2,
-        founders: (index) => index < 2,
-      });
-      onTestFinished(async () => void (await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')))));
-      await cluster.meshed();
-      const old = [...cluster.pops] as [Daemon, Daemon];
-      expect((await statusOf(old[1])).warming.join, 'a founder does not wait').toBeNull();
-      const kept = [...FILES, VARIED, LARGE];
-      for (const pop of old) for (const path of [...kept, REMOVED]) await get(pop, path);
+  it('brings purged files back through a failing origin, and fills a new PoP before DNS names it', async () => {
+    const origin = await startOrigin();
+    const cluster = await startCluster(scratch(onTestFinished), 3, {
+      waitsForPeers: true,
+      origin: origin.url,
+      addresses: ADDRESSES,
+      running: 2,
+      founders: (index) => index < 2,
+    });
+    onTestFinished(async () => void (await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')))));
+    await cluster.meshed();
+    const old = [...cluster.pops] as [Daemon, Daemon];
+    expect((await statusOf(old[1])).warming.join, 'a founder does not wait').toBeNull();
+    const kept = [...FILES, VARIED, LARGE];
+    for (const pop of old) for (const path of [...kept, REMOVED]) await get(pop, path);
 
-      Object.assign(origin, { version: 2, failures: 2, madeUp: [] });
-      await old[0].rpc('purge', { tag: 'all', wait: true });
-      for (const pop of old) await warmed(pop, kept);
-      const sent = origin.madeUp.filter(({ path, status }) => status === 200 && path !== LARGE);
-      // A PoP that is too slow for its peer is bypassed, so only the simulation can demand one request for each file.
-      expect(new Set(sent.map(({ path }) => path))).toEqual(new Set([...FILES, VARIED]));
-      expect(origin.madeUp.filter(({ status }) => status === 503)).toHaveLength(2);
-      for (const pop of old) await expectHits(pop, kept, 2);
+    Object.assign(origin, { version: 2, failures: 2, madeUp: [] });
+    await old[0].rpc('purge', { tag: 'all', wait: true });
+    for (const pop of old) await warmed(pop, kept);
+    const sent = origin.madeUp.filter(({ path, status }) => status === 200 && path !== LARGE);
+    // A PoP that is too slow for its peer is bypassed, so only the simulation can demand one request for each file.
+    expect(new Set(sent.map(({ path }) => path))).toEqual(new Set([...FILES, VARIED]));
+    expect(origin.madeUp.filter(({ status }) => status === 503)).toHaveLength(2);
+    for (const pop of old) await expectHits(pop, kept, 2);
 
-      origin.failures = Number.POSITIVE_INFINITY;
-      const fresh = await cluster.restart(2);
-      await until('the new PoP is warm', async () => (await statusOf(fresh)).warming.join?.state === 'done');
-      await until('its peers have heard both notices', () =>
-        /PoP is warming.*PoP is serving/s.test(old[0].log()),
-      );
-      await until(
-        'DNS names it',
-        async () => (await resolve(old[0], 'cdn.test', '10.2.7.0'))[0] === ADDRESSES[2],
-      );
-      await expectHits(fresh, kept, 2);
-      expect((await copiesOf(fresh, 'join')).copies).toBeGreaterThan(0);
+    origin.failures = Number.POSITIVE_INFINITY;
+    const fresh = await cluster.restart(2);
+    await until('the new PoP is warm', async () => (await statusOf(fresh)).warming.join?.state === 'done');
+    await until('its peers have heard both notices', () =>
+      /PoP is warming.*PoP is serving/s.test(old[0].log()),
+    );
+    await until(
+      'DNS names it',
+      async () => (await resolve(old[0], 'cdn.test', '10.2.7.0'))[0] === ADDRESSES[2],
+    );
+    await expectHits(fresh, kept, 2);
+    expect((await copiesOf(fresh, 'join')).copies).toBeGreaterThan(0);
 
-      await fresh.stop();
-      expect(
-        (await statusOf(await cluster.restart(2))).warming.join,
-        'a restarted PoP does not wait',
-      ).toBeNull();
-    },
-  );
+    await fresh.stop();
+    expect(
+      (await statusOf(await cluster.restart(2))).warming.join,
+      'a restarted PoP does not wait',
+    ).toBeNull();
+  });
 
   it('revalidates what is only on disk after a soft purge, unless the site has switched it off', async () => {
     const origin = await startOrigin();

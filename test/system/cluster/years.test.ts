@@ -23,7 +23,7 @@ import { startOrigin, type TestOrigin } from '../../e2e/origin.ts';
 import { resolve } from '../../e2e/resolver.ts';
 import { presage } from '../../support/command.ts';
 import { freePort } from '../../support/ports.ts';
-import { IS_LONG, installed } from '../../support/programs.ts';
+import { installed } from '../../support/programs.ts';
 import { elapse } from '../../support/real-time.ts';
 import { type Anchor, validate, wire } from '../../unit/dns/validator.ts';
 
@@ -174,13 +174,9 @@ describe.runIf(installed('pebble', 'openssl'))('A cluster without an operator', 
   it.each([
     { wrong: [0], hours: 8 },
     { wrong: ALL, hours: 87_600 },
-    ...(IS_LONG
-      ? [
-          { wrong: [1], hours: -87_600 },
-          { wrong: [2], hours: 87_600 },
-          { wrong: ALL, hours: -8 },
-        ]
-      : []),
+    { wrong: [1], hours: -87_600 },
+    { wrong: [2], hours: 87_600 },
+    { wrong: ALL, hours: -8 },
   ])('recovers after the clocks $wrong were off by $hours hours', async ({ wrong, hours }) => {
     const path = `/brief/${wrong}/${hours}`;
     await setClocks(wrong, hours * HOUR_MS);
@@ -204,10 +200,10 @@ describe.runIf(installed('pebble', 'openssl'))('A cluster without an operator', 
     await expectAllToWork();
   });
 
-  it.each(IS_LONG ? [1, 2, 3, 4, 5, 6, 7, 8, 9, 10] : [1, 10])('works after %d years', async (years) => {
+  it.each([1, 2, 3, 4, 5, 6, 7, 8, 9, 10])('works after %d years', async (years) => {
     passedMs = years * 366 * DAY_MS;
     await setClocks(ALL, 0);
-    if (IS_LONG && years === 10) {
+    if (years === 10) {
       await cluster.pops[1]?.stop('SIGKILL');
       await cluster.restart(1);
     }

@@ -6,10 +6,10 @@ import { afterAll, expect, it } from 'vitest';
 import { keyText, nameKey } from '../../../node/dns/records/name.ts';
 import { parseZoneFile } from '../../../node/dns/zones/file.ts';
 import { ZoneRecords } from '../../../node/dns/zones/records.ts';
-import { IS_LONG, installed } from '../../support/programs.ts';
+import { installed } from '../../support/programs.ts';
 import { generateZone, ZONE } from './zone-generator.ts';
 
-const FILES = IS_LONG ? 3_000 : 300;
+const FILES = 3_000;
 const directory = mkdtempSync(join(tmpdir(), 'presage-bind-'));
 afterAll(() => rmSync(directory, { recursive: true }));
 

@@ -3,14 +3,11 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import type { FrontKind } from '../../../protocol/purge/invalidation/fronts.ts';
 import { until } from '../../e2e/daemon.ts';
-import { IS_LONG } from '../../support/programs.ts';
 import { elapse } from '../../support/real-time.ts';
 import { isInstalled, PROGRAMS } from './programs.ts';
 import { HOST, type Options, REGIONS, type Rig, SPEED, startRig } from './rig.ts';
 
-const SIZES = IS_LONG
-  ? { rounds: 20, leaseRounds: 2, quietMs: 30_000, burst: 10_000, largeBytes: 48 << 20 }
-  : { rounds: 3, leaseRounds: 1, quietMs: 0, burst: 600, largeBytes: 4 << 20 };
+const SIZES = { rounds: 20, leaseRounds: 2, quietMs: 30_000, burst: 10_000, largeBytes: 48 << 20 };
 
 /** Settings with which each front ignores leases. */
 const FIXED_LIFETIME: Partial<Record<FrontKind, [string, string]>> = {
@@ -176,9 +173,7 @@ function testPurgesUnderLoad(kind: FrontKind): void {
           if (version < least) seen.stale += 1;
           if (status !== 200) seen.errors += 1;
         };
-        const stops = [...rig.fronts, ...rig.fronts].map((front) =>
-          repeat(() => request(front), IS_LONG ? 4 : 40),
-        );
+        const stops = [...rig.fronts, ...rig.fronts].map((front) => repeat(() => request(front), 4));
         const result = await rig.publish(page, scope);
         acknowledged = page.version;
         await Promise.all([...rig.fronts.map(request), elapse(50, 'pace')]);
@@ -241,17 +236,14 @@ function testPurges(): void {
 }
 
 function testDaemonFailure(): void {
-  it.each(IS_LONG ? (['SIGKILL', 'SIGTERM'] as const) : (['SIGKILL'] as const))(
+  it.each(['SIGKILL', 'SIGTERM'] as const)(
     'serve without errors and stay purgeable through %s and a restart',
     async (signal) => {
       const [[backup, front], cached, borrowed] = [rig.fronts, rig.site.add(), rig.site.add()];
       await front.warm(cached);
       await backup.warm(borrowed);
       const statuses = new Set<number>();
-      const stop = repeat(
-        async () => void statuses.add((await front.get(rig.site.add())).status),
-        IS_LONG ? 10 : 150,
-      );
+      const stop = repeat(async () => void statuses.add((await front.get(rig.site.add())).status), 10);
       await front.pop().stop(signal);
       await rig.cluster.meshed();
       await front.get(borrowed);

@@ -1,4 +1,3 @@
-import { IS_LONG } from '../../support/programs.ts';
 import { compare } from './harness/compare.ts';
 import { django } from './scenarios/django.ts';
 import { dokuwiki } from './scenarios/dokuwiki.ts';
@@ -14,9 +13,9 @@ import { wordpress, wordpressEditor } from './scenarios/wordpress.ts';
 
 compare([
   next,
-  { ...wordpress, isOperated: IS_LONG },
+  { ...wordpress, isOperated: true },
   wordpressEditor,
-  { ...django, isOperated: IS_LONG },
+  { ...django, isOperated: true },
   flaskLogin,
   vite,
   longPolling,

@@ -3,13 +3,13 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { http, startDaemon, until } from '../../e2e/daemon.ts';
-import { IS_LONG, installed } from '../../support/programs.ts';
+import { installed } from '../../support/programs.ts';
 import { elapse } from '../../support/real-time.ts';
 import { startNginx } from './programs/nginx.ts';
 import { Stage, writeFiles } from './stage.ts';
 
-/** How long the load continues once the origin is skipped, ms. For a release, that includes its trials. */
-const SKIPPED_MS = IS_LONG ? 35_000 : 1_000;
+/** How long the load continues once the origin is skipped, ms. That includes its trials. */
+const SKIPPED_MS = 35_000;
 const CLIENTS = 8;
 /** It also applies to the second origin, which a busy machine may stall for seconds. */
 const ORIGIN_TIMEOUT = '10s';
@@ -70,7 +70,7 @@ describe.runIf(installed('nginx'))('Two origins under load', () => {
       const skippedAt = performance.now();
       await elapse(SKIPPED_MS, 'pace');
       await until('a later request is served', () => served.some(({ startedAt }) => startedAt > skippedAt));
-      if (IS_LONG && thaw()) await until('the origin is used again', () => served.at(-1)?.by === worker);
+      if (thaw()) await until('the origin is used again', () => served.at(-1)?.by === worker);
       isOver = true;
       await Promise.all(clients);
 

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { http } from '../../e2e/daemon.ts';
 import { isAudit } from '../../support/audits.ts';
-import { IS_LONG, installed } from '../../support/programs.ts';
+import { installed } from '../../support/programs.ts';
 import { elapse } from '../../support/real-time.ts';
 import {
   buildImage,
@@ -115,14 +115,13 @@ describe.runIf(installed(...REGISTRY_PROGRAMS, ...S3_PROGRAMS, 'htpasswd'))(
     it('gives no byte to a client without credentials, with wrong ones, or with revoked ones', async () => {
       writeFileSync(users, readFileSync(users, 'utf8').replace(/^bob:.*$/m, ''));
       // The first PoP remembers Bob for a minute.
-      if (IS_LONG) await elapse(60_000, 'expiry');
+      await elapse(60_000, 'expiry');
       const paths = ['manifests/v1', ...downloads().map((hash) => `blobs/sha256:${hash}`)];
       for (const pop of [0, 1, 2]) {
         site.move(visitor, pop);
-        if (IS_LONG || pop > 0)
-          await expect(skopeo(stage, visitor.host, BOB).pull(NAME)).rejects.toThrow(
-            /unauthorized|authentication/,
-          );
+        await expect(skopeo(stage, visitor.host, BOB).pull(NAME)).rejects.toThrow(
+          /unauthorized|authentication/,
+        );
         for (const path of paths) {
           const get = (headers: object) =>
             http({

@@ -1,6 +1,6 @@
 import { existsSync, globSync, readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { RELEASE_ONLY } from '../../suites/files.ts';
+import { filesWith, IN_CI, RELEASE_ONLY } from '../../suites/files.ts';
 import { FIXED_PARTS, releaseParts } from '../../suites/parts.ts';
 
 const read = (path: string) => readFileSync(path, 'utf8');
@@ -15,17 +15,43 @@ describe('The tests of every commit', () => {
     expect(files).not.toEqual([]);
     expect(files.filter((file) => RELEASE_ONLY.includes(file))).toEqual([]);
     // A folder may have further cases for a release. In a single file, such a case could be the proof.
-    if (!isFolder) expect(read(proof)).not.toMatch(/(?:run|skip)If\([^)]*IS_LONG/);
+    if (!isFolder) expect(read(proof)).not.toMatch(/\bLONG\b/);
   });
 });
 
 describe('The tests of a release', () => {
-  const words = releaseParts(1).flatMap(({ command }) => command.split(' '));
+  const commands = releaseParts(1).map(({ command }) => command.split(' '));
+  const runsOf = (file: string) => commands.filter((words) => words.includes(file));
 
-  it('run each file once that CI leaves out, or whose harness has long cases', () => {
-    for (const file of [...RELEASE_ONLY, 'test/system/real/repositories.test.ts']) {
-      expect(existsSync(file), file).toBe(true);
-      expect(words.filter((word) => word === file)).toEqual([file]);
-    }
+  it('run each system test that CI leaves out once, with all its cases', () => {
+    for (const file of RELEASE_ONLY)
+      expect(
+        runsOf(file).map((words) => words.includes('--tagsFilter')),
+        file,
+      ).toEqual([false]);
+    expect(IN_CI.filter((file) => !existsSync(file))).toEqual([]);
+  });
+
+  it('run only the long cases of a file that CI runs too', () => {
+    const shared = globSync('test/**/*.test.ts').filter((file) =>
+      /\b(?:LONG|longIf)\b.*support\/long/.test(read(file)),
+    );
+    expect(shared).toContain('test/system/exhaustion.test.ts');
+    for (const file of shared)
+      expect(
+        runsOf(file).map((words) => words.includes('--tagsFilter')),
+        file,
+      ).toEqual([true]);
+  });
+});
+
+describe('The tests of a subject', () => {
+  it('include a file of which only the path or a scenario names it', () => {
+    expect(filesWith(/system\/hostile-clients/)).toContain('test/system/hostile-clients.test.ts');
+    expect(filesWith(/preset: 'maven'/)).toContain('test/system/real/repositories.test.ts');
+  });
+
+  it('omit a file that only shares a helper of another folder', () => {
+    expect(filesWith(/function freePort/)).not.toContain('test/system/apply.test.ts');
   });
 });

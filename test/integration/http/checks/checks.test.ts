@@ -1,7 +1,7 @@
 import { gzipSync } from 'node:zlib';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { startEdge } from '../../../support/edge-under-test.ts';
-import { IS_LONG } from '../../../support/programs.ts';
+import { LONG } from '../../../support/long.ts';
 import { type Handler, startOrigin } from '../origin.ts';
 import { type Application, Crowd, resultsOf, siteOf } from './crowd.ts';
 import { HEALTHY, MISTAKES, play } from './sites.ts';
@@ -205,13 +205,15 @@ describe('Spot checks', () => {
     await expect.poll(bodies, { interval: 1 }).toContain('user=ann');
   });
 
-  it.each(Object.entries(HEALTHY).filter(([name]) => IS_LONG || name === 'A/B test on all pages'))(
-    'raise no alarm for %s',
-    async (_, scenario) => {
-      const { problems, checks, hits } = await play(scenario, IS_LONG ? 10_000 : 3_000);
-      expect(problems).toEqual([]);
-      expect(checks).toBeGreaterThan(5);
-      expect(checks).toBeLessThanOrEqual(hits / 100);
-    },
+  const raisesNoAlarm = async (scenario: Parameters<typeof play>[0], requests: number) => {
+    const { problems, checks, hits } = await play(scenario, requests);
+    expect(problems).toEqual([]);
+    expect(checks).toBeGreaterThan(5);
+    expect(checks).toBeLessThanOrEqual(hits / 100);
+  };
+  it('raise no alarm for an A/B test on all pages', () =>
+    raisesNoAlarm(HEALTHY['A/B test on all pages'], 3_000));
+  it.each(Object.entries(HEALTHY))('raise no alarm for %s, in 10,000 requests', LONG, (_, scenario) =>
+    raisesNoAlarm(scenario, 10_000),
   );
 });

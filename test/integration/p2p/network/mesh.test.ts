@@ -5,8 +5,8 @@ import { BROADCAST_PROTOCOL } from '../../../../node/p2p/network/broadcast.ts';
 import { startNetwork } from '../../../../node/p2p/network/network.ts';
 import { signPeerRecord } from '../../../../protocol/cluster/membership/peer-record.ts';
 import { popIdOf } from '../../../../protocol/cluster/membership/pop-key.ts';
+import { LONG } from '../../../support/long.ts';
 import { freePort } from '../../../support/ports.ts';
-import { IS_LONG } from '../../../support/programs.ts';
 import { RAW_PROTOCOLS, RAW_TOPICS } from '../../../support/raw-messages.ts';
 import { elapse } from '../../../support/real-time.ts';
 import {
@@ -67,49 +67,45 @@ describe('Mesh', () => {
     }
   });
 
-  it.runIf(IS_LONG)('connects fifteen PoPs that start together', async () => {
+  it('connects fifteen PoPs that start together', LONG, async () => {
     const all = await cluster(15);
     expect(all.map((pop) => pop.known().length)).toEqual(all.map(() => 14));
   });
 
-  it.runIf(IS_LONG)(
-    'delivers gossip among fifteen PoPs that share one address',
-    async () => {
-      const all = await cluster(15, 2);
-      const received = new Map<string, Set<string>>();
-      for (const pop of all) {
-        pop.gossip.subscribe(RAW_TOPICS.summary, (author, bytes) => {
-          const key = `${author} ${bytes[0]}`;
-          received.set(key, (received.get(key) ?? new Set()).add(pop.self));
-          return { verdict: 'accept' };
-        });
+  it('delivers gossip among fifteen PoPs that share one address', { ...LONG, timeout: 300_000 }, async () => {
+    const all = await cluster(15, 2);
+    const received = new Map<string, Set<string>>();
+    for (const pop of all) {
+      pop.gossip.subscribe(RAW_TOPICS.summary, (author, bytes) => {
+        const key = `${author} ${bytes[0]}`;
+        received.set(key, (received.get(key) ?? new Set()).add(pop.self));
+        return { verdict: 'accept' };
+      });
+    }
+    for (const pop of all) pop.gossip.subscribe(RAW_TOPICS.notices, () => ({ verdict: 'accept' }));
+    const first = all[0]!;
+    const sent = (topic: string) => first.metrics.total('gossip_published_bytes_total', { topic });
+    // Gossipsub builds its mesh over several heartbeats and loses earlier messages, so publish until all have one.
+    let toMesh = 0;
+    for (const [i, pop] of all.entries()) {
+      const everyone = () => received.get(`${pop.self} ${i}`)?.size === 14;
+      let bytes = 0;
+      for (let attempt = 0; attempt < 30 && !(everyone() && bytes > 0); attempt += 1) {
+        const before = sent('summary');
+        await pop.gossip.publish(RAW_TOPICS.summary, new Uint8Array(10_000).fill(i));
+        bytes = pop === first ? sent('summary') - before : 1;
+        const deadline = Date.now() + 3_000;
+        await until('delivered to all, or due for a retry', () => everyone() || Date.now() > deadline);
       }
-      for (const pop of all) pop.gossip.subscribe(RAW_TOPICS.notices, () => ({ verdict: 'accept' }));
-      const first = all[0]!;
-      const sent = (topic: string) => first.metrics.total('gossip_published_bytes_total', { topic });
-      // Gossipsub builds its mesh over several heartbeats and loses earlier messages, so publish until all have one.
-      let toMesh = 0;
-      for (const [i, pop] of all.entries()) {
-        const everyone = () => received.get(`${pop.self} ${i}`)?.size === 14;
-        let bytes = 0;
-        for (let attempt = 0; attempt < 30 && !(everyone() && bytes > 0); attempt += 1) {
-          const before = sent('summary');
-          await pop.gossip.publish(RAW_TOPICS.summary, new Uint8Array(10_000).fill(i));
-          bytes = pop === first ? sent('summary') - before : 1;
-          const deadline = Date.now() + 3_000;
-          await until('delivered to all, or due for a retry', () => everyone() || Date.now() > deadline);
-        }
-        expect(everyone()).toBe(true);
-        if (pop === first) toMesh = bytes;
-      }
-      // The author sends a flooded topic to every subscriber, and other topics only to its mesh peers.
-      await first.gossip.publish(RAW_TOPICS.notices, new Uint8Array(100));
-      expect(sent('notices')).toBe(14 * 100);
-      expect(toMesh).toBeGreaterThan(0);
-      expect(toMesh).toBeLessThan(14 * 10_000);
-    },
-    300_000,
-  );
+      expect(everyone()).toBe(true);
+      if (pop === first) toMesh = bytes;
+    }
+    // The author sends a flooded topic to every subscriber, and other topics only to its mesh peers.
+    await first.gossip.publish(RAW_TOPICS.notices, new Uint8Array(100));
+    expect(sent('notices')).toBe(14 * 100);
+    expect(toMesh).toBeGreaterThan(0);
+    expect(toMesh).toBeLessThan(14 * 10_000);
+  });
 
   it('sends frequent gossip directly while all PoPs are connected, and ignores an author of invalid messages', async () => {
     const [author, listener, last] = (await cluster(3)) as [TestPop, TestPop, TestPop];

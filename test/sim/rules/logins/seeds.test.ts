@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { IS_LONG } from '../../../support/programs.ts';
+import { longIf } from '../../../support/long.ts';
 import { isListed } from '../../red-seeds.ts';
 import { drawBasicPlot, drawPlot } from './draw.ts';
 import { judge } from './oracle/judge.ts';
@@ -18,9 +18,8 @@ const SEEDS = [
 const TWISTED_SEEDS = [5_100_039, 5_200_189];
 
 // Each takes a quarter of a minute, so CI plays every third.
-it.each([...TWISTED_SEEDS, ...SEEDS].filter((_, at) => IS_LONG || at % 3 === 0))(
-  'the site of seed %i neither leaks nor breaks',
-  async (seed) => {
+for (const [at, seed] of [...TWISTED_SEEDS, ...SEEDS].entries())
+  it(`the site of seed ${seed} neither leaks nor breaks`, longIf(at % 3 > 0), async () => {
     const isBasic = !TWISTED_SEEDS.includes(seed);
     const plot = isBasic ? drawBasicPlot(seed) : drawPlot(seed);
     const violations = judge(await simulate(plot)).map(({ what }) => what);
@@ -28,5 +27,4 @@ it.each([...TWISTED_SEEDS, ...SEEDS].filter((_, at) => IS_LONG || at % 3 === 0))
       violations.filter((what) => !isListed('logins', what)),
       `npm run sim -- --world logins --seeds 1 --from ${seed}${isBasic ? ' --basic' : ''}`,
     ).toEqual([]);
-  },
-);
+  });

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import type { Result } from '../../../../node/admin/rpc/methods/methods.ts';
 import { startCluster, type TestCluster } from '../../../e2e/cluster.ts';
 import { PRESAGE } from '../../../e2e/daemon.ts';
-import { IS_LONG, installed } from '../../../support/programs.ts';
+import { installed } from '../../../support/programs.ts';
 import { Relay } from '../relay.ts';
 import { httpPortOf, untilActivated } from '../site.ts';
 import { Stage, writeFiles } from '../stage.ts';
@@ -183,10 +183,8 @@ function withSites(charter: string, sites: Iterable<Site>): string {
 /** Declares a test for each program: its scenario must go the same way through a cluster as directly, in every mode. */
 export function compare(all: readonly Program[]): void {
   // Operated programs come last: `Sites.change` does not know the versions that `presage apply` has used.
-  const programs = all
-    .filter(({ long }) => IS_LONG || !long)
-    .sort((a, b) => Number(a.isOperated ?? false) - Number(b.isOperated ?? false));
-  describe.runIf(programs.length > 0)('Through three PoPs as directly', () => {
+  const programs = all.toSorted((a, b) => Number(a.isOperated ?? false) - Number(b.isOperated ?? false));
+  describe('Through three PoPs as directly', () => {
     const shared = new Stage();
     let starting: Promise<Sites>;
     beforeAll(() => {

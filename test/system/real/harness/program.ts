@@ -15,8 +15,6 @@ export interface Program<
   readonly rules?: string;
   /** Whether the advice also goes through a trial and `presage apply`, and a last run loses a PoP. */
   readonly isOperated?: boolean;
-  /** Whether only `npm run test:release` runs it. */
-  readonly long?: boolean;
   /** Makes what all runs share, such as packages and bundles. */
   build?(stage: Stage): Promise<Built>;
   /** Starts a fresh origin on 127.0.0.1 for one run, whose clients reach the site at `url`. */

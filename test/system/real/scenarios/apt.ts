@@ -5,7 +5,6 @@ export const apt = program({
   name: 'apt',
   needs: APT_PROGRAMS,
   preset: 'apt',
-  long: true,
   start: ({ stage }) => startAptRepository(stage),
   async scenario(run, { client, publish }) {
     const [ann, bob, eve] = run.users;

@@ -7,7 +7,6 @@ import { contentOf, hashesOf, repository } from './repository.ts';
 export const aria2 = repository({
   name: 'aria2',
   needs: ['aria2c'],
-  long: true,
   // aria2 sends no If-Range. With a lifetime, the replaced file could reach it as ranges of two versions.
   rules: 'rules = [{ path = ["/releases/*"], lifetime = "30d" }]',
   add: (_stage, root, version) =>

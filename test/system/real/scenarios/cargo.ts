@@ -11,7 +11,6 @@ const manifestOf = (name: string, version: number, needs: readonly string[]) =>
 export const cargo = repository({
   name: 'cargo',
   needs: ['cargo', 'tar'],
-  long: true,
   preset: 'cargo',
   async add(stage, root, version) {
     for (const name of packagesOf(version)) {

@@ -8,7 +8,6 @@ import { contentOf, dependenciesOf, hashesOf, hashOf, packagesOf, repository } f
 export const conda = repository({
   name: 'micromamba',
   needs: ['micromamba', 'tar', 'bzip2'],
-  long: true,
   preset: 'conda',
   async add(stage, root, version) {
     const old = version > 1 && readFileSync(join(root, 'channel/noarch/repodata.json'), 'utf8');

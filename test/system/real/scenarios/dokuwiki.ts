@@ -21,7 +21,6 @@ async function open(user: User, id: string): Promise<object> {
 export const dokuwiki = program({
   name: 'DokuWiki',
   needs: [`${SOURCE}/doku.php`, 'php'],
-  long: true,
   async start({ stage }) {
     const [root, port] = [stage.folder('wiki'), await freePort()];
     writeFiles(root, {

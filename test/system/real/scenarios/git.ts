@@ -22,7 +22,6 @@ function filesOf(version: number) {
 export const git = program({
   name: 'git, git-lfs',
   needs: GIT_PROGRAMS,
-  long: true,
   rules: 'rules = [{ path = ["/objects/*"], lifetime = "30d" }]',
   start: async ({ stage, url }) => ({ port: await startGitServer(stage, url) }),
   async scenario(run) {

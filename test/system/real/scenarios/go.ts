@@ -6,7 +6,6 @@ import { contentOf, dependenciesOf, hashesOf, packagesOf, repository } from './r
 export const go = repository({
   name: 'Go proxy',
   needs: ['go', 'zip'],
-  long: true,
   preset: 'go',
   async add(stage, root, version) {
     const tags = Array.from({ length: version }, (_, index) => `v1.${index + 1}.0`);

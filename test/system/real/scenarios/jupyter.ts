@@ -36,7 +36,6 @@ async function execute(url: string, code: string): Promise<string> {
 export const jupyter = program({
   name: 'Jupyter',
   needs: [pythonPackage('jupyter_server'), pythonPackage('ipykernel')],
-  long: true,
   async start({ stage }) {
     const [cwd, port] = [stage.folder('notebooks'), await freePort()];
     for (const file of FILES) writeFiles(cwd, { [file.slice('/files/'.length)]: 'Edition 1' });

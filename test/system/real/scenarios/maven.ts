@@ -16,7 +16,6 @@ const pom = (content: string) => `<project><modelVersion>4.0.0</modelVersion>${c
  */
 export const maven = repository({
   name: 'Maven',
-  long: true,
   needs: ['mvn', 'zip'],
   preset: 'maven',
   async add(stage, root, version) {

@@ -5,7 +5,6 @@ export const npm = program({
   name: 'npm',
   needs: NPM_PROGRAMS,
   preset: 'npm',
-  long: true,
   start: ({ stage }) => startVerdaccio(stage),
   async scenario(run, { client }) {
     const [ann, bob, eve] = run.users;

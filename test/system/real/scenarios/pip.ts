@@ -18,7 +18,6 @@ const PIP = '/usr/bin/pip3';
 export const pip = repository({
   name: 'pip',
   needs: [PIP, 'zip'],
-  long: true,
   preset: 'pypi',
   async add(stage, root, version) {
     const wheels = join(root, 'packages');

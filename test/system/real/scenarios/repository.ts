@@ -1,7 +1,6 @@
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync, renameSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { IS_LONG } from '../../../support/programs.ts';
 import { type Program, program } from '../harness/program.ts';
 import { startNginx } from '../programs/nginx.ts';
 import type { Stage } from '../stage.ts';
@@ -34,7 +33,7 @@ export const hashesOf = (directory: string, pattern?: RegExp): string[] =>
     (name) => `${name} ${hashOf(readFileSync(join(directory, name))).slice(0, 12)}`,
   );
 
-interface Repository extends Pick<Program, 'name' | 'needs' | 'long' | 'preset' | 'rules'> {
+interface Repository extends Pick<Program, 'name' | 'needs' | 'preset' | 'rules'> {
   /** Adds a version to a folder that has the earlier ones. */
   add(stage: Stage, root: string, version: number): unknown;
   /** Returns further directives for nginx. */
@@ -43,10 +42,7 @@ interface Repository extends Pick<Program, 'name' | 'needs' | 'long' | 'preset' 
   download(stage: Stage, url: string, first: string): Promise<string[]>;
 }
 
-/**
- * Returns the program for a folder behind nginx, from which users download before and after a new version appears. The
- * clients are slow, so only `npm run test:release` waits for a third version.
- */
+/** Returns the program for a folder behind nginx, from which users download before and after new versions appear. */
 export const repository = ({ add, directives, download, needs, ...rest }: Repository) =>
   program({
     ...rest,
@@ -54,7 +50,7 @@ export const repository = ({ add, directives, download, needs, ...rest }: Reposi
     needs: ['nginx', ...needs],
     async build(stage) {
       const folders: string[] = [];
-      for (const version of IS_LONG ? [1, 2, 3] : [1, 2]) {
+      for (const version of [1, 2, 3]) {
         const root = stage.folder(`version${version}`);
         if (version > 1) await stage.run('cp', ['-a', `${folders.at(-1)}/.`, root]);
         await add(stage, root, version);
@@ -99,7 +95,6 @@ export const repository = ({ add, directives, download, needs, ...rest }: Reposi
       if (!rest.preset) await run.step('download', ann, client);
       // This PoP has nothing, so it could mix old files of a peer with new ones of the origin.
       for (const user of [bob, ann]) await run.step('download', user, rest.preset ? mixed : client);
-      if (!IS_LONG) return;
       await run.publish(() => origin.publish(3));
       await run.later('download', eve, client);
       await run.step('download', ann, client);

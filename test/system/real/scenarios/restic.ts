@@ -10,7 +10,6 @@ const env = { RESTIC_PASSWORD: 'secret', RCLONE_CONFIG: '/dev/null' };
 export const restic = program({
   name: 'restic',
   needs: ['restic', 'rclone'],
-  long: true,
   rules: 'rules = [{ path = ["/data/*", "!*/"], lifetime = "30d" }]',
   async build(stage) {
     const empty = stage.folder('empty');

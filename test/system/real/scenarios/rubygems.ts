@@ -7,7 +7,6 @@ const PUBLISH = 'mkdir -p "$0/gems"; gem build app.gemspec; mv *.gem "$0/gems"; 
 export const rubygems = repository({
   name: 'RubyGems',
   needs: ['gem'],
-  long: true,
   rules: 'preset = "static"',
   async add(stage, root, version) {
     const cwd = stage.folder('gem');

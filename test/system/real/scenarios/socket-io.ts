@@ -23,7 +23,6 @@ const CLIENTS = `const [url, transports, ...addresses] = process.argv.slice(1);
 export const socketIo = program({
   name: 'socket.io',
   needs: [npmPackage('socket.io'), npmPackage('socket.io-client')],
-  long: true,
   async start({ stage }) {
     const port = await freePort();
     await stage.serve(port, ...nodeScript(SERVER, String(port)));

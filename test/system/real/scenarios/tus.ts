@@ -18,7 +18,6 @@ const CLIENT = `const [endpoint, until] = process.argv.slice(1);
 export const tus = program({
   name: 'tus',
   needs: ['@tus/server', '@tus/file-store', 'tus-js-client'].map(npmPackage),
-  long: true,
   async start({ stage }) {
     const port = await freePort();
     await stage.serve(port, ...nodeScript(SERVER, String(port), stage.folder('uploads')));

@@ -23,7 +23,6 @@ async function bundle(stage: Stage, edition: number): Promise<string> {
 
 export const vite = program({
   name: 'Vite',
-  long: true,
   needs: ['vite', 'nginx', 'chromium'],
   preset: 'static',
   async build(stage) {

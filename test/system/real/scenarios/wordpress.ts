@@ -101,7 +101,6 @@ export const wordpressEditor = program({
   name: 'The editor of WordPress',
   needs: [...WORDPRESS_PROGRAMS, 'chromium'],
   preset: 'wordpress',
-  long: true,
   async build(stage) {
     const site = await startWordPress(stage);
     await site.php(`update_user_meta(1, 'wp_persisted_preferences', [

@@ -12,7 +12,6 @@ function imageOf(version: number): Buffer {
 export const zsync = repository({
   name: 'zsync',
   needs: ['zsync', 'zsyncmake', 'curl'],
-  long: true,
   rules: 'preset = "static"',
   async add(stage, root, version) {
     writeFiles(root, { 'daily.iso': imageOf(version), ...(version === 1 && { seed: imageOf(0) }) });

@@ -1,0 +1,34 @@
+import { Command } from 'commander';
+import { ALONE, CONTAINERS, filesWith } from './files.ts';
+import { onBundle } from './parts.ts';
+import { runParts } from './runner.ts';
+
+const program = new Command('npm run test:about --')
+  .description(
+    'Runs every test file whose path or code names a subject, with its long cases. Needs `.ci/install --long`.',
+  )
+  .argument('<subject...>', 'part of a word, in any case, such as preset or preload')
+  .option('--list', 'print the files instead')
+  .parse();
+
+const subjects = program.args.join(', ');
+// The code that tests presets may never use the plural.
+const words = program.args.map((word) => RegExp.escape(word.replace(/(?<=\w{3})s$/i, '')));
+const files = filesWith(new RegExp(words.join('|'), 'i'));
+if (files.length === 0) program.error(`error: no test names ${subjects}; try a shorter word`);
+
+if (program.opts().list) console.log(files.join('\n'));
+else {
+  const { alone = [], together = [] } = Object.groupBy(files, (file) =>
+    [...ALONE, ...CONTAINERS].includes(file) ? 'alone' : 'together',
+  );
+  const parts = [
+    { name: 'together', files: together, flags: '' },
+    { name: 'alone', files: alone, flags: '--maxWorkers=1' },
+  ]
+    .filter((part) => part.files.length > 0)
+    .map((part) => ({ name: part.name, about: subjects, command: onBundle(part.flags, ...part.files) }));
+  const hasPassed = await runParts(`test:about ${subjects}`, parts);
+  console.log(hasPassed ? `All ${files.length} files have passed.` : 'Some tests have FAILED.');
+  process.exitCode = hasPassed ? 0 : 1;
+}
