@@ -2,7 +2,7 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { parseArgs } from 'node:util';
+import { Command } from 'commander';
 import type { Finding, Report } from './engine.ts';
 import type { Target } from './target.ts';
 import { TARGETS } from './targets.ts';
@@ -17,15 +17,15 @@ const PART = 250_000;
 /** Number of inputs up to which a worker is used again, because starting one would take longer than they do. */
 const SHORT_PART = 2_000;
 
-const { values } = parseArgs({
-  options: {
-    inputs: { type: 'string', default: '200000' },
-    seed: { type: 'string', default: String(Date.now() % 2 ** 31) },
-    target: { type: 'string', multiple: true },
-    workers: { type: 'string', default: String(availableParallelism()) },
-    json: { type: 'boolean', default: false },
-  },
-});
+const values = new Command('npm run fuzz --')
+  .description('Sends random input to everything that reads from outside.')
+  .option('--inputs <number>', 'inputs for all targets together', '200000')
+  .option('--seed <number>', 'repeats an earlier run', String(Date.now() % 2 ** 31))
+  .option('--target <name...>', 'only these decoders')
+  .option('--workers <number>', 'processes', String(availableParallelism()))
+  .option('--json', 'prints the report as JSON')
+  .parse()
+  .opts<{ inputs: string; seed: string; target?: string[]; workers: string; json?: true }>();
 const firstSeed = Number(values.seed);
 const chosen = TARGETS.filter(({ name }) => values.target?.includes(name) ?? true);
 if (chosen.length === 0) {

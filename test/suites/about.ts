@@ -5,7 +5,7 @@ import { runParts } from './runner.ts';
 
 const program = new Command('npm run test:about --')
   .description(
-    'Runs every test file whose path or code names a subject, with its long cases. Needs `.ci/install --long`.',
+    'Runs every test file that names a subject in its path, its code or the helpers of its own folder, with its long cases. Needs `.ci/install --long`.',
   )
   .argument('<subject...>', 'part of a word, in any case, such as preset or preload')
   .option('--list', 'print the files instead')

@@ -98,7 +98,7 @@ export function releaseParts(seed: number): Part[] {
     {
       name: 'fuzz',
       about: 'Random input to all decoders',
-      command: `npm run fuzz -- --inputs 500000 --seed ${seed}`,
+      command: `npm run fuzz -- --inputs 500000 --seed ${seed} --workers 1`,
       isSingle: true,
     },
   ];

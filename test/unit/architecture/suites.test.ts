@@ -14,7 +14,7 @@ describe('The tests of every commit', () => {
     const files = globSync(isFolder ? `${proof}/**/*.test.ts` : proof);
     expect(files).not.toEqual([]);
     expect(files.filter((file) => RELEASE_ONLY.includes(file))).toEqual([]);
-    // A folder may have further cases for a release. In a single file, such a case could be the proof.
+    // In a single file, a long case could be the proof. `longIf` leaves out only further variants of a case that CI runs.
     if (!isFolder) expect(read(proof)).not.toMatch(/\bLONG\b/);
   });
 });
