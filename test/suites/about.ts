@@ -7,15 +7,25 @@ const program = new Command('npm run test:about --')
   .description(
     'Runs every test file that names a subject in its path, its code or the helpers of its own folder, with its long cases. Needs `.ci/install --long`.',
   )
-  .argument('<subject...>', 'part of a word, in any case, such as preset or preload')
+  .argument('<subject...>', 'the stem of a word, in any case, such as preset or preload')
   .option('--list', 'print the files instead')
   .parse();
 
 const subjects = program.args.join(', ');
-// The code that tests presets may never use the plural.
-const words = program.args.map((word) => RegExp.escape(word.replace(/(?<=\w{3})s$/i, '')));
-const files = filesWith(new RegExp(words.join('|'), 'i'));
-if (files.length === 0) program.error(`error: no test names ${subjects}; try a shorter word`);
+const filesAbout = (words: readonly string[]) =>
+  filesWith(new RegExp(words.map(RegExp.escape).join('|'), 'i'));
+if (program.args.includes('')) program.error('error: a subject is empty; name one, such as preset');
+const files = filesAbout(program.args);
+if (files.length === 0)
+  program.error(
+    `error: no test names ${subjects}; try a shorter word, or run a file with \`npx vitest run FILE\``,
+  );
+
+// The tests of presets may never use the plural.
+const stems = program.args.map((word) => word.replace(/(?<=\w{3})(?:i?e)?s$/i, ''));
+const wider = filesAbout(stems).length;
+if (wider > files.length)
+  console.error(`note: ${files.length} files name ${subjects}, and ${wider} name ${stems.join(', ')}`);
 
 if (program.opts().list) console.log(files.join('\n'));
 else {

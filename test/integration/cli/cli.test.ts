@@ -84,7 +84,11 @@ const COMMANDS: readonly (readonly [
 ])[] = [
   ['status', ['status'], {}],
   ['sites', ['sites', '--site', 'www', '--limit', '3'], { site: 'www', limit: 3, spanMs: 900_000 }],
-  ['top', ['top', '--by', 'errors', '--last', '1h'], { by: 'errors', spanMs: 3_600_000, limit: 20 }],
+  [
+    'top',
+    ['top', '--by', 'errors', '--last', '1h'],
+    { by: 'errors', of: 'urls', spanMs: 3_600_000, limit: 20 },
+  ],
   ['peers', ['peers'], {}],
   ['epochs', ['epochs', '--limit', '3'], { limit: 3 }],
   ['trending', ['trending', '--region', 'eu'], { limit: 20, region: 'eu' }],

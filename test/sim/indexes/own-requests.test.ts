@@ -186,6 +186,22 @@ it.each([301, 302, 403, 404, 503])(
   },
 );
 
+it.each([
+  ['every response', true],
+  ['only that to an audit', false],
+])('clients get no response for an audit, if %s varies by its mark', async (_, isAlways) => {
+  await start(2, { shield: 'home' }, undefined, 1);
+  world.choose = (_path, headers) => {
+    const body = headers.get('presage-purpose') ?? 'client';
+    const varies = isAlways || body === 'audit';
+    return { body, cacheControl: 'max-age=3600', headers: varies ? [['vary', 'Presage-Purpose']] : [] };
+  };
+  expect(await keepReading([0, 1], 5)).toEqual(['client']);
+  const audited = world.pops.flatMap((pop) => pop.running!.store.audits.signers);
+  expect(audited).not.toEqual([]);
+  if (isAlways) expect(audited).toMatchObject([{ same: 1, different: 0 }]);
+});
+
 const PAGE = { type: 'text/html', body: '<img src="/once.png">' };
 const LIVE = { cacheControl: 'max-age=1', body: '#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\n1.ts\n' };
 const IMMUTABLE = 'max-age=3600, immutable';
