@@ -8,13 +8,12 @@ process.env.NODE_COMPILE_CACHE ??= join(import.meta.dirname, 'node_modules/.cach
 
 /** Files that take long although they are small. If one started last, the other workers would be idle. */
 const SLOW =
-  /\/(real|fronts|docs|cluster|rules|consensus|rollout)\/[^/]+$|\/(demo|dashboard|package|faults|state|startup|acme|mission|seeds)\.test/;
+  /\/(?:fronts\/\w+|real\/(?:applications|repositories)|seeds|rules\/rules|releases\/state|docs\/docs|package|exhaustion|theseus|churn|huge|migrations\/kill)\.test/;
 
 /** Without earlier durations, as in CI, vitest runs project after project, and judges a file by its size. */
 class SlowFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const rank = ({ moduleId, project }: TestSpecification) =>
-      Number(!(['system', 'sim', 'compat'].includes(project.name) && SLOW.test(moduleId)));
+    const rank = ({ moduleId }: TestSpecification) => Number(!SLOW.test(moduleId));
     return (await super.sort(files)).sort((a, b) => rank(a) - rank(b));
   }
 }
