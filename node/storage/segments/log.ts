@@ -85,6 +85,11 @@ export class SegmentLog {
     return this.#options.number;
   }
 
+  /** The error of the last write, which the log repeats until it succeeds. */
+  get failure(): PresageError | undefined {
+    return this.#failure;
+  }
+
   positionOf(segment: Segment, unit: number): number {
     return positionAt(this.number, segment.number, unit);
   }

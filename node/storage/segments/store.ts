@@ -1,5 +1,5 @@
 import { printOf } from '../../../protocol/core/blob-table.ts';
-import { coded, codeOf, PresageError } from '../../../protocol/core/errors.ts';
+import { coded, codeOf, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash, Key16 } from '../../../protocol/core/ids.ts';
 import type { Disk } from '../../../protocol/core/ports/disk.ts';
 import {
@@ -214,6 +214,10 @@ export class SegmentStore implements Entries {
 
   get bytes(): number {
     return this.#working.reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+
+  get writeFailure(): ErrorCode | undefined {
+    return this.#working.find(({ failure }) => failure)?.failure?.code;
   }
 
   countOf(key16: Key16): number {

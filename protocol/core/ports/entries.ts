@@ -1,4 +1,5 @@
 import type { BlobTable } from '../blob-table.ts';
+import type { ErrorCode } from '../errors.ts';
 import type { BlobHash, Key16 } from '../ids.ts';
 
 /** Longest record and longest body, bytes. Longer bodies are stored as blobs. */
@@ -103,6 +104,8 @@ export interface Entries {
   readonly capacity: number;
   /** Bytes on disk, including indexes and dead entries. */
   readonly bytes: number;
+  /** Why entries wait for a disk, until the store has written them after all. */
+  readonly writeFailure: ErrorCode | undefined;
   /** Resolves when the table is complete. */
   readonly loaded: Promise<void>;
   /** Number of entries that `get` has to read for a resource. At least 1 while the table is being loaded. */

@@ -3,7 +3,7 @@ import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
-import { SegmentLog } from '../../../node/storage/segments/log.ts';
+import { Segment } from '../../../node/storage/segments/segment.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16, RegionId } from '../../../protocol/core/ids.ts';
 import { MAX_BODY_BYTES } from '../../../protocol/core/ports/entries.ts';
@@ -92,19 +92,20 @@ describe('ReplicaStore', () => {
     });
   });
 
-  it('renews and drops a response in memory while the disk is full', async () => {
+  it('renews and drops a response in memory while the disk is full, and recovers without another write', async () => {
     await withDirectory(async (directory) => {
       const pop = await open(directory);
       await pop.fetchedSmall(page, 'text');
       const [replica] = pop.replicas.get(page.key16);
       const later = replica!.receivedAt + 1;
-      const full = vi.spyOn(SegmentLog.prototype, 'flush').mockRejectedValue(new PresageError('STORE_FULL'));
+      const full = vi.spyOn(Segment.prototype, 'write').mockRejectedValue(new PresageError('STORE_FULL'));
       onTestFinished(() => full.mockRestore());
       const renewed = await pop.replicas.refresh(pop.begin(page), replica!, [], later, later);
       expect([renewed?.receivedAt, pop.replicas.writeFailure]).toEqual([later, 'STORE_FULL']);
       await pop.replicas.drop(page.key16, '');
       expect(await textsOf(pop, page.key16)).toEqual([]);
       full.mockRestore();
+      await expect.poll(() => pop.replicas.writeFailure).toBeUndefined();
       await pop.close();
     });
   });
