@@ -1,15 +1,26 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { ambiguityOf, isAmount } from '../config/ambiguous.ts';
 
-/** Makes an amount with two readings, as in `--keep 1M`, a usage error of a command and all its subcommands. */
+/**
+ * Makes options with two readings a usage error of a command and all its subcommands: an amount such as `--keep 1M`, and two
+ * values of an option that takes one. Commander would drop the first.
+ */
 export function refuseAmbiguousOptions(command: Command): void {
   for (const option of command.options) {
     const { flags, parseArg } = option;
-    if (!isAmount(/<.*>/.exec(flags)?.[0] ?? '')) continue;
+    const placeholder = /<.*>/.exec(flags)?.[0];
+    if (!placeholder) continue;
+    let first: string | undefined;
     option.argParser((text: string, previous: unknown) => {
-      const ambiguity = ambiguityOf(text);
+      const ambiguity = isAmount(placeholder) && ambiguityOf(text);
       if (ambiguity) throw new InvalidArgumentError(ambiguity);
-      return parseArg ? parseArg(text, previous) : text;
+      const value = parseArg ? parseArg(text, previous) : text;
+      first ??= text;
+      if (text !== first && !Array.isArray(value))
+        throw new InvalidArgumentError(
+          `It takes one value, and already has '${first}'. Remove one, or run the command for each.`,
+        );
+      return value;
     });
   }
   command.commands.forEach(refuseAmbiguousOptions);

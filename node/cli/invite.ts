@@ -23,7 +23,7 @@ import { peerAddress } from '../p2p/joining/invitations.ts';
 import { openLink } from '../p2p/operator/connect.ts';
 import type { FoundPop } from '../p2p/operator/survey.ts';
 import { systemClock } from '../platform/clock.ts';
-import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
+import { type CommandIo, jsonText, keepOutputPrivate, printable } from '../platform/terminal.ts';
 import { findBase } from './apply/base.ts';
 import { ClusterTarget } from './apply/cluster.ts';
 import { runChange } from './apply/run.ts';
@@ -74,6 +74,7 @@ export function inviteCommand(command: Command, io: CommandIo): void {
           `error: region ${fields.region}: expected at most 32 lower-case letters, digits and hyphens`,
         );
       checkPopName(pop.name);
+      keepOutputPrivate(io);
       const directory = resolve(io.cwd, options.dir);
       const [address] = await sourceAddress(addresses.map(peerAddress));
       const founded =

@@ -5,7 +5,7 @@ import { PresageError } from '../../protocol/core/errors.ts';
 import { openOperator, type PopFields, splitAddresses } from '../cluster/issue.ts';
 import { approveInAdvance } from '../p2p/joining/advance-approval.ts';
 import { invite, peerAddress } from '../p2p/joining/invitations.ts';
-import { type CommandIo, instant, jsonText, table } from '../platform/terminal.ts';
+import { type CommandIo, instant, jsonText, keepOutputPrivate, table } from '../platform/terminal.ts';
 import {
   type CertificateOptions,
   changesOf,
@@ -101,6 +101,7 @@ async function inviteAny(options: InviteOptions, io: CommandIo): Promise<void> {
       { remedy },
     );
   }
+  keepOutputPrivate(io);
   const operator = await openOperator(options.dir);
   const expiry = Date.now() + (options.expires ?? VALID_MS);
   const { token, invitation, path } = await invite(operator, { bootstrap: options.bootstrap, expiry });

@@ -49,8 +49,8 @@ export function standaloneAddresses({ address, http }: Pick<Config, 'address' | 
 }
 
 /**
- * Returns the charter of a standalone PoP: one region, the sites of its file and, if `origin` is set, one for all other
- * host names. The PoP is its own operator, so secrets are derived from its key, and key16s survive a restart. Throws
+ * Returns the charter of a standalone PoP: one region, the sites of its file and, if `origin` is set, the site
+ * `default`. The PoP is its own operator, so secrets are derived from its key, and key16s survive a restart. Throws
  * `CONFIG_INVALID`.
  */
 export function standaloneCharter(config: Config, key: KeyObject): Charter {
@@ -82,7 +82,7 @@ export const previewCharter = (config: Config): Charter =>
  * refuses whatever is malformed.
  */
 export function standaloneTables(
-  { origin, originHost, preset, trial, domain, zone, acceptTerms, authority, http, tables }: Config,
+  { origin, hosts, originHost, preset, trial, domain, zone, acceptTerms, authority, http, tables }: Config,
   defaultsOf: (id: unknown) => object = () => ({}),
 ): Record<string, unknown> {
   const { sites = [] } = tables.values;
@@ -98,7 +98,7 @@ export function standaloneTables(
   };
   const own = {
     id: DEFAULT_SITE,
-    hosts: domain ?? ['*'],
+    hosts: domain ?? hosts ?? ['*'],
     origin,
     ...(originHost && { originHost }),
     ...(preset && { preset, ...(trial === 'on' && { trial: true }) }),

@@ -57,6 +57,7 @@ export function meansService(
 /** The keys that describe the site `default` of a standalone PoP. In a cluster, the charter does that. */
 export const DEFAULT_SITE_KEYS = [
   'origin',
+  'hosts',
   'originHost',
   'preset',
   'trial',

@@ -52,7 +52,11 @@ export const KEYS = {
   ),
   origin: optional(
     KINDS.url,
-    'Origin for all host names, such as https://origin.example.net. Only without a charter.',
+    'Origin of the site `default`, such as https://origin.example.net. Only without a charter.',
+  ),
+  hosts: optional(
+    KINDS.hosts,
+    'Host names for origin, or "*" for all. Beyond loopback, set this, domain or originHost, or a client could name any virtual host of the origin.',
   ),
   originHost: optional(
     KINDS.host,

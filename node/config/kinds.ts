@@ -66,6 +66,7 @@ const matching = (pattern: RegExp, expected: string) => (raw: unknown) => {
 
 const parseName = matching(NAME, 'expected 1 to 63 letters, digits, dots and hyphens');
 
+const SITE_HOST = /^(?:\*|[a-z0-9._-]{1,253})$/;
 const parseHost = matching(/^[\w.:[\]$-]{1,253}$/, 'expected a host name such as origin.example.net');
 
 function checkedUrl(raw: unknown, protocols: RegExp, expected: string): string {
@@ -204,6 +205,10 @@ export const KINDS = {
   zone: kind('ZONE', parseDomain, plain),
   zones: listOf('ZONE', parseDomain),
   domains: listOf('NAME', parseDomain),
+  hosts: listOf(
+    'NAME',
+    matching(SITE_HOST, 'expected a host name in lower case without scheme and port, or "*"'),
+  ),
   addresses: listOf('IP', (raw) => {
     if (isIP(text(raw)) === 0) throw new Error('expected an IP address such as "192.0.2.10"');
     return text(raw);

@@ -131,7 +131,9 @@ export class Edge {
     });
     const encodings = new Encodings(deps);
     const encoded: FindEncoded = (replica, form) => encodings.get(replica, form);
-    fills.onStored = ({ resolved, lines, isForChild }, replica) => {
+    fills.onStored = (request, replica) => {
+      const { resolved, lines, isForChild } = request;
+      fills.outsiders.confirmAhead(request, context.stored(replica, resolved.site));
       context.threads?.stored(context.stored(replica, resolved.site));
       if (!isForChild && resolved.effectiveRules.settings.compress)
         prepareForm(context, encodings, context.stored(replica), lines('accept-encoding'));

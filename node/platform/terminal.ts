@@ -1,7 +1,9 @@
+import { fchmodSync, fstatSync } from 'node:fs';
+
 /** The parts of `process` that commands use. Tests substitute their own. */
 export interface CommandIo {
   readonly stdin: AsyncIterable<Uint8Array>;
-  readonly stdout: NodeJS.WritableStream;
+  readonly stdout: NodeJS.WritableStream & { readonly fd?: number };
   readonly stderr: NodeJS.WritableStream;
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly cwd: string;
@@ -14,6 +16,11 @@ export const processIo = (): CommandIo => ({
   env: process.env,
   cwd: process.cwd(),
 });
+
+/** Call it before a command makes a secret. If a shell has redirected the output to a file, other users could read that. */
+export function keepOutputPrivate({ stdout: { fd } }: CommandIo): void {
+  if (fd !== undefined && fstatSync(fd).isFile()) fchmodSync(fd, 0o600);
+}
 
 export type TableCell = string | number | boolean | null | undefined;
 

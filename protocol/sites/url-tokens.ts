@@ -1,3 +1,4 @@
+import { memoized } from '../core/memoized.ts';
 import { extensionPattern, hasFileTrait } from './file-types.ts';
 
 // A link may grant access by a token in any place, and under any name. Only the origin knows, but a token must be hard to
@@ -38,10 +39,37 @@ const hasTokenOrTime = (target: string): boolean =>
 export const mayExpire = (url: string): boolean =>
   hasTokenOrTime(url.slice(url.indexOf('/')).replace(BUILD_MARK, ''));
 
+/** Like `mayExpire`, for the folders of `host/path?query`. The names of packages have hashes and times of their own. */
+export const hasTokenInFolder = (url: string): boolean =>
+  hasTokenOrTime(/\/[^?]*\//.exec(url.split('?')[0]!)?.[0] ?? '');
+
 /** The presets for web servers. The paths of packages and streams are full of hashes and times that grant nothing. */
 const FOR_WEBSITES = ['static', 'wordpress'];
 /** A query that only makes browsers fetch a file again. */
 const VERSION_QUERY = /^\?(?:(?:_|h|hash|id|m|rev|t|ts|v|ver|version)=)?[\w.-]*$/;
+/**
+ * The parameters that grant nothing, by preset. No test can tell a short code from a word, so any other may be the token of a
+ * link. A final `*` stands for the rest of a name.
+ */
+const PARAMETERS: Readonly<Record<string, string>> = {
+  wordpress: [
+    'p page_id attachment_id page paged cpage m year monthnum day author cat category_name tag post_type name pagename',
+    'feed embed amp lang replytocom order orderby query-* sitemap sitemap-* w h resize fit ssl',
+    'product_cat product_tag product-page min_price max_price rating_filter filter_* query_type_* attribute_*',
+  ].join(' '),
+  hls: '_HLS_*',
+  vod: '_HLS_*',
+  oci: 'ns',
+  pypi: 'format',
+  go: 'go-get',
+  huggingface: 'download recursive expand blobs limit securityStatus',
+};
+const knownParameterOf = memoized(
+  (preset) =>
+    new RegExp(
+      `^(?:${`v ver version rev utm_* ${PARAMETERS[preset] ?? ''}`.replaceAll(' ', '|').replaceAll('*', '[^=]*')})(?:=|$)`,
+    ),
+);
 /** The name of an article, such as `rtx-4090-24gb-gddr6x-oc`. Unlike hex, it has a later letter, and unlike base64, no capital. */
 const SLUG = /(?<=\/)(?=[^/]*[g-z])[a-z\d]{1,16}(?:-[a-z\d]{1,16}){2,}(?=[/.]|$)/g;
 
@@ -53,7 +81,9 @@ export function mayBeLink(key: string, preset: string, now = Number.POSITIVE_INF
   const [, folders = '', name = '', query = ''] = /^[^/]*([^?]*\/)([^?]*)(.*)$/.exec(key) ?? [];
   const isCode = hasFileTrait(name, 'bundled') || hasFileTrait(name, 'critical');
   const isPart = isCode || hasFileTrait(name, 'image');
-  if (!(isPart && VERSION_QUERY.test(query)) && hasTokenOrTime(query)) return true;
+  const isKnown = (parameter: string) => knownParameterOf(preset).test(parameter);
+  const isPlainQuery = () => query.slice(1).split(/[&;]/).every(isKnown) && !hasTokenOrTime(query);
+  if (query !== '' && !(isPart && VERSION_QUERY.test(query)) && !isPlainQuery()) return true;
   const [time = '0'] = UNIX_TIME.exec(folders) ?? [];
   if (1000 * Number(time.slice(0, 10)) > now) return true;
   if (isCode || !FOR_WEBSITES.includes(preset)) return false;

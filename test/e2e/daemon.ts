@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
+import { flagOf, PATHS, specOf } from '../../node/config/keys.ts';
 import { withoutPriority } from '../support/priority.ts';
 
 const root = resolve(import.meta.dirname, '../..');
@@ -43,6 +44,14 @@ export function scratch(finish: (fn: () => void) => void): string {
   return directory;
 }
 
+const SINGLE = new Set(PATHS.filter((path) => !specOf(path).kind.list).map((path) => `--${flagOf(path)}`));
+
+/** Lets the flags of a test replace those of its fixture, because the command refuses two values. */
+function withoutOverridden(flags: readonly string[]): string[] {
+  const isOverridden = (at: number) => SINGLE.has(flags[at] ?? '') && flags.includes(flags[at]!, at + 1);
+  return flags.filter((_, at) => !isOverridden(at) && !isOverridden(at - 1));
+}
+
 /** Runs `presage start` on free loopback ports, passes the pid to `spawned`, and waits for the ready line. */
 export async function startDaemon(
   dataDir: string,
@@ -61,7 +70,7 @@ export async function startDaemon(
       '--data-dir',
       dataDir,
       ...(given('--http') || process.env.PRESAGE_CONFIG ? [] : ['--http', '127.0.0.1:0']),
-      ...flags,
+      ...withoutOverridden(flags),
     ],
     {
       cwd: root,

@@ -10,6 +10,8 @@ export interface ServedFile {
   /** The only addresses that get it, and the status for the others. */
   allowed?: readonly string[];
   refusal?: number;
+  /** A request header with the only start of its value that gets it. */
+  admitted?: readonly [name: string, start: string];
   headers?: Record<string, string>;
   /** Delays the second half of the body. */
   held?: Promise<unknown>;
@@ -21,7 +23,8 @@ const LONG_AGO = Date.UTC(2020, 0, 1);
 export async function serveFile(file: ServedFile, request: IncomingMessage, response: ServerResponse) {
   const { modifiedAt = LONG_AGO, allowed, refusal = 403 } = file;
   const { headers: asked } = request;
-  if (allowed && !allowed.includes(String(asked['x-forwarded-for'])))
+  const isAdmitted = !file.admitted || String(asked[file.admitted[0]]).startsWith(file.admitted[1]);
+  if (!isAdmitted || (allowed && !allowed.includes(String(asked['x-forwarded-for']))))
     return void response.writeHead(refusal).end('refused');
   const body = Buffer.from(file.body);
   const modified = new Date(modifiedAt).toUTCString();

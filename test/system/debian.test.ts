@@ -291,7 +291,7 @@ describe('The package, on the machines of the tutorial', () => {
       'fra1',
       'sudo tar -xf presage-*.tar.gz -C /opt && sudo ln -sf /opt/presage/bin/presage /usr/bin/',
     );
-    const start = 'presage start --origin http://192.0.2.1:9000 --http :8080';
+    const start = 'presage start --origin http://192.0.2.1:9000 --hosts "*" --http :8080';
     const request = 'curl --silent --include http://127.0.0.1:8080/';
     await on('fra1', `${start} &> log & until ${request}; do sleep 1; done`);
     expect((await attempt('fra1', `sudo ${start} --service`)).said).toContain(
@@ -309,7 +309,7 @@ describe('The package, on the machines of the tutorial', () => {
   });
 
   describe('on one machine', () => {
-    const START = 'sudo presage start --service --origin http://192.0.2.1:9000';
+    const START = 'sudo presage start --service --origin http://192.0.2.1:9000 --origin-host origin.test';
     const unpack = (file: string) =>
       `sudo tar -xf ${file} -C /opt && sudo ln -sf /opt/presage/bin/presage /usr/bin/`;
     const request = (port = 80) => on('solo', `curl --silent --include http://127.0.0.1:${port}/kept`);

@@ -18,6 +18,7 @@ import type { PurgeWish } from '../rpc/methods/purge.ts';
 import type { PurgeOptions, PurgeOrder, PurgeOutcome } from '../rpc/results/purge-orders.ts';
 import { readFastlyPurge } from './fastly.ts';
 import type { PurgeNetworks } from './networks.ts';
+import { parametersOf } from './parameters.ts';
 import { isForPreloads, type PreloadRoutes, type PreloadToken } from './preloads.ts';
 import { headersOf, type RemoteRequest, secretOf } from './request.ts';
 import { readVarnishPurge } from './varnish.ts';
@@ -237,7 +238,7 @@ export class PurgeApi {
     // A list involves every PoP, so it costs the purges of a second.
     this.#charge(sender, RATE.perSecond);
     const numbers = Object.fromEntries(
-      [...new URLSearchParams(query)].map(([name, value]) => [
+      Object.entries(parametersOf(new URLSearchParams(query))).map(([name, value]) => [
         name,
         /^\d+$/.test(value) ? Number(value) : value,
       ]),

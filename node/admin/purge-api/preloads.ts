@@ -23,6 +23,7 @@ import {
   preloadStart,
 } from '../rpc/methods/preload.ts';
 import type { PreloadProgress } from '../rpc/results/preload-progress.ts';
+import { parametersOf } from './parameters.ts';
 import type { RemoteRequest } from './request.ts';
 
 // Preloads over HTTP, for pipelines that have a token and no key to the cluster. Each route calls an RPC method with the
@@ -90,7 +91,7 @@ export class PreloadRoutes {
     const daemon = this.#daemon;
     const url = new URL(target, 'http://api');
     const [, id, files] = ROUTE.exec(url.pathname) ?? [];
-    const { wait, ...query } = Object.fromEntries(url.searchParams);
+    const { wait, ...query } = parametersOf(url.searchParams);
     const waitMs = wait === undefined ? undefined : durationOf('wait', wait);
     const ok = (result: object): Reply => ({ status: 200, body: result });
     const settled = async (given: string): Promise<Reply> => {

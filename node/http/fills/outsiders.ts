@@ -1,16 +1,19 @@
+import type { SiteId } from '../../../protocol/core/ids.ts';
 import { isDistress, isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
+import { hasFileTrait } from '../../../protocol/sites/file-types.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { freshen } from '../cache/freshen.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
+import { formatOf } from '../formats/formats.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { discard } from '../origins/bodies.ts';
 import { CACHED_FOR_FIELD, FOR_ALL } from '../semantics/cached-for.ts';
-import { type Fields, withoutFields } from '../semantics/fields.ts';
+import { type Fields, firstOf, withoutFields } from '../semantics/fields.ts';
 import { isRegistryManifest } from '../semantics/named-content.ts';
-import { confirms, revalidationFields } from '../semantics/validators.ts';
+import { confirms, isProvisional, revalidationFields } from '../semantics/validators.ts';
 import type { Fill, FillOutcome, FillRequest, SharedRequest, Streaming } from './fill.ts';
 import { fillFor } from './fill-request.ts';
 import { fetchDirectly, ticketFor } from './origin-fetch.ts';
@@ -24,12 +27,15 @@ import { PASS_MS, type UrlRecords } from './url-records.ts';
 // A client fetches /app.zip through PoP A, and a second one requests it at B. B copies it from A, and asks A for a younger
 // response. A revalidates it as an outsider, once for all PoPs, and the second client waits for that.
 //
-// - A response that only one address requests costs nothing. Replication confirms its copies before their first client.
+// - Copies, pages and their parts are confirmed ahead. Any other response costs nothing while only one client requests it.
 // - After a refusal, each address revalidates the response with its own request, and gets what the origin sends to that.
 // - An error or a redirect to a login is never opened. It may be the origin's refusal of that one address.
 
 /** Time that a client waits for the PoP that has fetched a response, real ms. */
 const SOURCE_MS = 2_000;
+
+/** Time after a refusal in which nothing of its site is confirmed ahead, so that the log of an intranet does not fill, real ms. */
+const PAUSE_MS = 3_600_000;
 
 type Head = Pick<StoredResponse, 'status'> & Pick<Replica, 'variant' | 'clientHeaders'>;
 
@@ -43,6 +49,8 @@ interface Joining {
 export class Outsiders {
   readonly #context: EdgeContext;
   readonly #fills: Joining;
+  /** The time until which nothing of a site is confirmed ahead, monotonic ms. */
+  readonly #pausedUntil = new Map<SiteId, number>();
   readonly #arriving = new WeakMap<Streaming, Promise<boolean>>();
 
   constructor(context: EdgeContext, fills: Joining) {
@@ -74,6 +82,21 @@ export class Outsiders {
     );
     if (leader) void fill.outcome.then((outcome) => this.#ended(resolved, outcome));
     return fill;
+  }
+
+  /**
+   * Confirms a page, or a part of one, as soon as it is stored, so that its second visitor need not wait. It must be a file
+   * with a date, because a program would do its work again.
+   */
+  confirmAhead({ resolved, purpose, isForChild }: FillRequest, stored: StoredResponse): void {
+    const { deps, options } = this.#context;
+    const { cachedFor, isReusable, headers } = stored;
+    if (!cachedFor || !isReusable || purpose === 'outsider' || !options.makesBackgroundRequests) return;
+    const isFile = firstOf(headers, 'last-modified') !== undefined && !isProvisional(headers);
+    const isOfPage = hasFileTrait(resolved.key, 'part') || formatOf(resolved.path, headers) === 'html';
+    const isPaused = deps.clock.monotonic() < (this.#pausedUntil.get(resolved.site.id) ?? 0);
+    // The child confirms what it stores, through this PoP.
+    if (isFile && isOfPage && !isPaused && !isForChild) this.confirm(resolved, stored);
   }
 
   /** Whether the origin confirms a long body that is still arriving, so that other addresses can read along. Never rejects. */
@@ -128,7 +151,9 @@ export class Outsiders {
   }
 
   /** A refusal is remembered only briefly, because a crowd may be waiting for the moment at which the file is released. */
-  #refused({ key16 }: Resolved): void {
-    this.#fills.records.edit(key16).refusedUntil = this.#context.deps.clock.monotonic() + PASS_MS;
+  #refused({ key16, site }: Resolved): void {
+    const now = this.#context.deps.clock.monotonic();
+    this.#fills.records.edit(key16).refusedUntil = now + PASS_MS;
+    this.#pausedUntil.set(site.id, now + PAUSE_MS);
   }
 }

@@ -4,6 +4,7 @@ import { memoized } from '../../../protocol/core/memoized.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import type { Stripped } from '../../../protocol/replication/parent-messages.ts';
 import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
+import { presetOf } from '../../../protocol/sites/folders.ts';
 import { hostName, isSigned } from '../../../protocol/sites/key.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolved } from '../admission/request.ts';
@@ -211,7 +212,7 @@ export function likeClientsOf(
 
 /** Options of a background request. */
 export interface Occasion {
-  /** Whether the operator has named the URL. The request then states no address, so the origin sees that of the PoP. */
+  /** Whether the operator has named the URL. Without a preset, the request then states no address, so the origin sees that of the PoP. */
   readonly isNamed?: boolean;
   /** Whether a client of a peer may wait. */
   readonly isAwaited?: boolean;
@@ -228,8 +229,12 @@ export function backgroundRequest(
   const resolved = resolvedKey(site, name);
   const { host, path, effectiveRules } = resolved;
   const { requestHeaders = {}, clientAddress = true, cors } = effectiveRules.settings;
-  const address = clientAddress === true && !isNamed && ownAddressOf(site);
+  // A preset shares what this request brings, so nothing in it may be on an allow list.
+  const isOutsider = presetOf(site, effectiveRules.settings) !== undefined;
+  const address = clientAddress === true && (isOutsider || !isNamed) && ownAddressOf(site);
   const own = new Map(selecting);
+  if (isOutsider) own.delete('user-agent');
+  if (isOutsider && own.has('referer')) own.set('referer', `${own.get(SCHEME_FIELD) ?? 'http'}://${host}/`);
   own.set('user-agent', `${own.get('user-agent') ?? ''} ${PRODUCT}`.trimStart());
   if (!isAwaited) own.set('sec-purpose', 'prefetch');
   if (address) own.set(ADDRESS_FIELD, address);

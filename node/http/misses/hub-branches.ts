@@ -86,7 +86,7 @@ export class HubBranches {
     const outcome = await fill.outcome;
     if (outcome.kind === 'uncacheable' && leader) discard(outcome.response);
     if (outcome.kind === 'failed' || (outcome.kind === 'uncacheable' && isFailure(outcome.response.status)))
-      return stalePolicy.allows(held) ? held : undefined;
+      return stalePolicy.allows(held, outgoing.lines) ? held : undefined;
     if (outcome.kind === 'streaming') outcome.body.hurry();
     const replica = await fill.done;
     return replica?.status === 200 ? this.#context.stored(replica, resolved.site) : undefined;

@@ -15,14 +15,13 @@ import type { OriginResponse } from './origin.ts';
 // file, and that is stored. If it is gated, the request goes again as it came, and the client gets the hub's own redirect.
 //
 // - The headers and hashes of Xet are removed, or the client would fetch the file from another host.
+// - It states no lifetime. Those of `semantics/hub-lifetimes.ts` are a preset's, so the hub may still have an allow list.
 // - Only files at a commit are stored. `misses/hub-branches.ts` sends the clients of a branch there.
 
 /** Size above which huggingface_hub downloads only through Xet, bytes. */
 const HTTP_BYTES_MAX = 50e9;
 /** Maximum size of a description or of a page of a tree, bytes. */
 const LISTING_BYTES_MAX = 16 * 1024 * 1024;
-const AT_COMMIT = 'public, max-age=2592000, immutable, stale-if-error=86400';
-const AT_BRANCH = 'public, max-age=0, stale-if-error=86400';
 /** Fields that are about the hub's own response, and not about the file. */
 const OF_RESPONSE = /^(?:age|expires|pragma|set-cookie|vary|x-xet-.*)$/;
 const SUCCESSES = new Set([200, 206, 304]);
@@ -38,8 +37,7 @@ async function fetchFromHub(send: Send, attempt: Attempt): Promise<OriginRespons
   const target = attempt.path.slice(attempt.basePath.length);
   const file = hubFileAt(target);
   const listing = file ? undefined : hubListingAt(target);
-  const revision = file ? isCommit(file.revision) && file.revision : listing?.base === '' && listing.revision;
-  if (!revision) return passed(send, attempt);
+  if (file ? !isCommit(file.revision) : listing?.base !== '') return passed(send, attempt);
   const headers: Fields = [
     ...withoutFields(attempt.headers, 'accept-encoding', ...CREDENTIALS),
     ['accept-encoding', 'identity'],
@@ -48,7 +46,7 @@ async function fetchFromHub(send: Send, attempt: Attempt): Promise<OriginRespons
   const shared = SUCCESSES.has(response.status) && (await (file ? ofFile : ofListing)(response, attempt));
   if (shared) {
     const own = shared.headers.filter(([name]) => !OF_RESPONSE.test(name) && !OTHER_CACHE_CONTROL.test(name));
-    return { ...shared, headers: [...own, ['cache-control', isCommit(revision) ? AT_COMMIT : AT_BRANCH]] };
+    return { ...shared, headers: own };
   }
   const hasToken = attempt.headers.some(([name]) => CREDENTIALS.has(name));
   const isFinal = !hasToken || firstOf(response.headers, 'x-error-code') === 'EntryNotFound';

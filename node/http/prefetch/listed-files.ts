@@ -5,7 +5,7 @@ import { createBrotliDecompress, createUnzip } from 'node:zlib';
 import type { FileOfSite } from '../../../actors/services/preload/parts.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { key16Of, type PopId } from '../../../protocol/core/ids.ts';
-import { isDistress } from '../../../protocol/core/origin-statuses.ts';
+import { isDistress, isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import {
@@ -34,6 +34,7 @@ import { OWN_NETWORK } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
 import { PROVEN_FIELD } from '../semantics/preset-limits.ts';
+import { ADDRESS_FIELD } from '../semantics/request-fields.ts';
 import { hasUnkeyedCoding, varyNames } from '../semantics/vary.ts';
 import type { UsualScheme } from './usual-scheme.ts';
 import { OF_BROWSERS, OF_CLIENTS } from './viewers.ts';
@@ -125,12 +126,14 @@ export class ListedFiles {
     );
   }
 
-  /** Returns the stored response, which is only the head if the file is sliced. Its first client confirms it. */
+  /** Returns the stored response, which is only the head if the file is sliced. One that only some clients may have is `foreign`. */
   async find(file: FileOfSite): Promise<Selected | undefined> {
     const { resolved, lines } = this.#requestFor(file);
     const { index } = this.#context.deps;
     const stored = this.#lookup.select(resolved, lines, await index.load(resolved.key16))?.stored;
-    return stored && { stored, validity: index.validity(stored.replica) };
+    if (!stored) return undefined;
+    const validity = index.validity(stored.replica);
+    return { stored, validity: validity === 'valid' && stored.lagFor(lines) > 0 ? 'foreign' : validity };
   }
 
   /** Returns a slice that is stored and trusted. */
@@ -156,7 +159,7 @@ export class ListedFiles {
     if (outcome.kind === 'uncacheable') {
       if (!leader) return failure('unavailable', 'the response to a client could not be stored');
       outcome.response.body.destroy();
-      return failureOf(outcome.response.status, outcome.why);
+      return this.#refusalOf(file, outcome.response.status, outcome.why);
     }
     if (outcome.kind === 'streaming') outcome.body.hurry();
     return (await fill.done)
@@ -257,7 +260,8 @@ export class ListedFiles {
     response.body.resume();
     const { status, length, receivedAt } = response;
     // Take only 404 and 410 for a missing file, because many servers refuse only HEAD, or leave out fields.
-    if (status === 404 || status === 410) return { status, size: 0, failure: failureOf(status, 'status') };
+    if (status === 404 || status === 410)
+      return { status, size: 0, failure: this.#refusalOf(file, status, 'status') };
     if (status !== 200) return { status };
     const why = this.#context.cachePolicyOf(request.resolved, response, receivedAt).refusal;
     return {
@@ -340,6 +344,15 @@ export class ListedFiles {
       body: body(),
       isStored: !stored.isParticular && isShareable(stored.headers),
     };
+  }
+
+  /** Like `failureOf`, and names the remedy if the origin may have turned away the address in the request. */
+  #refusalOf(file: FileOfSite, status: number, why: Uncacheable): PreloadFailure {
+    const plain = failureOf(status, why);
+    const address = firstOf(this.#requestFor(file).headers, ADDRESS_FIELD);
+    if (address === undefined || !isRefusal(status) || isDistress(status)) return plain;
+    const remedy = 'if only some networks may get the file there, but all clients here, set `ownAddress`';
+    return failure(plain.reason, `${plain.detail} for the client ${address}; ${remedy}`);
   }
 
   #fillFor(

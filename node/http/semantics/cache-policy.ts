@@ -13,6 +13,7 @@ import {
   type StaleLimits,
   staleLimits,
 } from './freshness.ts';
+import { asFromHub } from './hub-lifetimes.ts';
 import { hasEvents, isFallback } from './media-types.ts';
 import { type FromPreset, withinPresetLimits } from './preset-limits.ts';
 import { isRemoved } from './removals.ts';
@@ -66,6 +67,8 @@ export interface PolicySettings {
   readonly lifetime?: Settings['lifetime'];
   readonly ignore?: Settings['ignore'];
   readonly preset?: FromPreset | undefined;
+  /** Whether the URL is requested without credentials, and names a revision of a model; see `origins/hub.ts`. */
+  readonly isOfHub?: boolean;
   /** Set by `withinPresetLimits`. */
   readonly isGuessed?: boolean;
   readonly isUnsettled?: boolean;
@@ -121,11 +124,12 @@ export interface StoringRequest {
  * `knownMs` is the time before its arrival at which the same bytes were first seen.
  */
 export function cachePolicyOf(
-  response: ResponseHead,
+  received: ResponseHead,
   given: PolicySettings,
   now: number,
   knownMs = 0,
 ): CachePolicy {
+  const response = given.isOfHub ? asFromHub(received) : received;
   const rule = withinPresetLimits(given.forResponse?.(response) ?? given, response, now, knownMs);
   const { status, headers } = response;
   const control = cacheControlOf(headers);
@@ -178,7 +182,8 @@ export function cachePolicyOf(
     names: names === '*' ? [] : names,
     omit: rule.sharesCookies && !ignoresCookie ? named : [...named, 'set-cookie'],
     allowsAuthorization:
-      isPublic && hasLifetime && isDeclaredPublic(headers) && lifetimeByExpires(headers, now) !== 0,
+      hasLifetime &&
+      (rule.isOfHub || (isPublic && isDeclaredPublic(headers) && lifetimeByExpires(headers, now) !== 0)),
     refusal,
   };
 }

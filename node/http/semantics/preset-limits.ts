@@ -1,7 +1,7 @@
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { fileKeyOf } from '../../../protocol/core/slices.ts';
-import { mayBeLink } from '../../../protocol/sites/url-tokens.ts';
+import { hasTokenInFolder, mayBeLink } from '../../../protocol/sites/url-tokens.ts';
 import { cacheControlOf } from './cache-control.ts';
 import { parseDate } from './date.ts';
 import { firstOf } from './fields.ts';
@@ -14,7 +14,7 @@ import type { ResponseHead } from './variants.ts';
 //
 // - To a preset, the Go branch `v1.2.3-lts.info` is a version that never changes, while the origin sends `max-age=60`. So it
 //   may supply or shorten a lifetime, but neither lengthen one nor overrule `no-store`.
-// - A URL with a token may be a link that expires, so the origin decides on each use.
+// - A URL with a token or an unknown parameter may be a link that expires, so the origin decides on each use.
 // - A file that has just changed may still be growing. It is taken to stay as it is only for as long as it already has.
 //   A hash proves that it is complete: that in its URL, in its index, or in the list of a preload.
 
@@ -39,6 +39,7 @@ interface Overruling {
   readonly ignore?: Settings['ignore'];
   readonly staleIfError?: Settings['staleIfError'];
   readonly preset?: FromPreset | undefined;
+  readonly isOfHub?: boolean;
   /** Whether only the preset lets other clients have the response; see `cached-for.ts`. */
   readonly isGuessed?: boolean;
   /** Whether its lifetime is shortened because it has just changed. */
@@ -61,13 +62,18 @@ export function withinPresetLimits<Rule extends Overruling>(
   const stated = control.directives.unqualified('no-cache') ? 0 : explicitLifetime(control, headers, now);
   const rule = preset.ignore && !isNamed ? withoutOverruling(given, response, stated) : given;
   const ruledMs = rule.lifetime?.[status];
-  if (ruledMs === undefined || stated || !preset.lifetime(status)) return rule;
-  if (mayBeLink(key, preset.name, now)) {
-    const staleIfError = preset.staleIfError ? undefined : rule.staleIfError;
+  const staleIfError = preset.staleIfError ? undefined : rule.staleIfError;
+  const isLink = mayBeLink(key, preset.name, now);
+  if (ruledMs === undefined || stated || !preset.lifetime(status)) {
+    // The origin's lifetime may be that of the link, which an outage must not open again.
+    const mayEnd = preset.staleIfError && stated !== undefined && (isLink || hasTokenInFolder(key));
+    return mayEnd ? { ...rule, staleIfError } : rule;
+  }
+  if (isLink) {
     // The lifetime 0 would let a response be stored whose own headers keep it out.
     return { ...rule, isGuessed: true, lifetime: stated === 0 ? rule.lifetime : { 200: 0 }, staleIfError };
   }
-  const isProven = isNamed || firstOf(headers, PROVEN_FIELD) !== undefined;
+  const isProven = isNamed || rule.isOfHub || firstOf(headers, PROVEN_FIELD) !== undefined;
   const settledMs = isProven ? ruledMs : Math.max(SETTLED_MIN_MS, knownMs, unchangedMs(response, now));
   return {
     ...rule,

@@ -280,6 +280,15 @@ describe('runCli', () => {
     }
   });
 
+  it.each([
+    ['purge --tag a --tag b --wait', "already has 'a'"],
+    ['preload http://h/a --region eu --region us', "already has 'eu'"],
+    ['config --origin http://a --origin http://b', "already has 'http://a'"],
+    ['token create cms --for 1h --for 2h', "already has '1h'"],
+  ])('refuses `%s`, which would lose a value', async (line, message) => {
+    expect(await run(line.split(' '))).toMatchObject({ code: 2, err: expect.stringContaining(message) });
+  });
+
   it('fits the commands of daily work on one screen, and suggests the others too', async () => {
     const { out } = await run(['--help']);
     const lines = out.trimEnd().split('\n');
@@ -354,6 +363,12 @@ describe('presage process', () => {
     });
     expect(failure).toMatchObject({ stderr: expect.stringContaining('CONFIG_INVALID') });
     taken.close();
+  });
+
+  it('keeps other users from the file into which a shell writes a token', async () => {
+    const line = `umask 022; "$0" ${program} token create cms --data-dir ${directory} > token; stat -c %a token`;
+    const { stdout } = await promisify(execFile)('sh', ['-c', line, process.execPath], { cwd: directory });
+    expect(stdout).toBe('600\n');
   });
 
   it('prints results, and exits quietly if standard output is closed', async () => {

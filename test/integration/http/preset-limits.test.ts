@@ -7,6 +7,7 @@ import { startOrigin } from './origin.ts';
 
 const [OFFICE, NEIGHBOR, STRANGER, OUTSIDER] = ['192.0.2.1', '192.0.2.2', '203.0.113.9', '198.51.100.1'];
 const [MIB, HOUR] = [1 << 20, 3_600_000];
+const MODEL = `/team/model/resolve/${'c0'.repeat(20)}/weights.bin`;
 
 async function serve(file: ServedFile, settings: object = { preset: 'static' }, threads = 0) {
   const origin = await startOrigin((request, response) => serveFile(file, request, response));
@@ -53,6 +54,8 @@ describe('A preset in front of an allow list', () => {
     ['maven', '/a/1/a-1.jar', 401, 10, 0],
     ['apt', '/dists/stable/InRelease', 403, 10, 0],
     ['vod', '/film/1.ts', 403, MIB, 2],
+    ['huggingface', MODEL, 403, 10, 2],
+    ['huggingface', MODEL, 403, 9 * MIB, 0],
   ])(
     '%s gives %s only to the office, and %d to others (%d bytes, %d threads)',
     async (preset, path, refusal, size, threads) => {
@@ -68,6 +71,46 @@ describe('A preset in front of an allow list', () => {
         }
     },
   );
+
+  it.each([
+    ['user-agent', 'Updater/7f3a', STRANGER],
+    ['user-agent', 'Updater/7f3a', OFFICE],
+    ['referer', 'https://intranet.test/', STRANGER],
+  ])('gives a file only to the %s %s, and not to %s', async (name, value, address) => {
+    const { get } = await serve({ body: 'a', admitted: [name, value] });
+    for (const path of ['/a.zip', '/a.js', '/a.zip', '/a.js']) {
+      expect((await get(OFFICE, path, { [name]: value })).status).toBe(200);
+      expect((await get(address, path)).status).toBe(403);
+    }
+  });
+
+  it.each([
+    ['static', '/a.zip', []],
+    ['huggingface', MODEL, [['cache-control', 'public, max-age=2592000, immutable, stale-if-error=86400']]],
+  ])('%s confirms without a body what 0.9.0 has opened to all', async (preset, path, written) => {
+    for (const allowed of [[OFFICE], undefined]) {
+      const { get, asked, under } = await serve({ body: 'a', ...(allowed && { allowed }) }, { preset });
+      await get(OFFICE, path);
+      for (const [key16, [replica]] of under.index.replicas) {
+        const headers = replica!.headers.filter(([name]) => name !== 'x-presage-cached-for');
+        const old = { ...replica!, headers: [...headers, ['x-presage-cached-for', '*'], ...written] };
+        under.index.replicas.set(key16, [old as never]);
+      }
+      for (const address of [STRANGER, NEIGHBOR])
+        expect((await get(address, path)).status).toBe(allowed ? 403 : 200);
+      if (!allowed) expect(asked()).toEqual([OFFICE, `${OUTSIDER} if`]);
+    }
+  });
+
+  it('pauses confirmations ahead after a refusal', async () => {
+    const { get, asked } = await serve({ body: 'a', allowed: [OFFICE] });
+    await get(OFFICE, '/1.js');
+    await expect.poll(asked).toEqual([OFFICE, `${OUTSIDER} if`]);
+    expect((await get(STRANGER, '/1.js')).status).toBe(403);
+    const before = asked().length;
+    for (const path of ['/2.js', '/3.js', '/2.js']) await get(OFFICE, path);
+    expect(asked().slice(before)).toEqual([OFFICE, OFFICE]);
+  });
 
   it.each([10, 2 * MIB, 9 * MIB])('refuses strangers that join the download of %d bytes', async (size) => {
     const held = Promise.withResolvers<void>();
@@ -119,6 +162,23 @@ describe('A preset in front of an allow list', () => {
 });
 
 describe('A preset in front of a public origin', () => {
+  it('confirms a part of a page before its second visitor', async () => {
+    const { get, asked } = await serve({ body: 'a' });
+    await get(OFFICE, '/a.js');
+    await expect.poll(asked).toEqual([OFFICE, `${OUTSIDER} if`]);
+    await get(STRANGER, '/a.js');
+    expect(asked()).toHaveLength(2);
+  });
+
+  it('shares a model with clients that have a token, and tells no other cache that it is public', async () => {
+    const { get, asked } = await serve({ body: 'a' }, { preset: 'huggingface' });
+    for (const address of [OFFICE, STRANGER, NEIGHBOR]) {
+      const { text, headers } = await get(address, MODEL, { authorization: `Bearer ${address}` });
+      expect([text, headers['cache-control'] ?? '']).toEqual(['a', expect.not.stringContaining('public')]);
+    }
+    expect(asked()).toEqual([OFFICE, `${OUTSIDER} if`]);
+  });
+
   it('asks the origin once for one address, and once more for all others', async () => {
     const { get, asked } = await serve({ body: 'a' });
     for (const _ of [1, 2, 3]) await get(OFFICE);
@@ -167,6 +227,16 @@ describe('A preset and links', () => {
     ['wordpress', `/wp-content/uploads/${TOKEN}.zip`, 410],
     ['vod', `/${TOKEN}/${soon}/1.ts`, 410],
     ['apt', `/pool/a.deb?e=${soon}`, 410],
+    ['static', '/contract.pdf?c=a8Kq', 410],
+    ['static', '/contract.pdf?v=2&id=house', 410],
+    ['static', '/photo.jpg?share=a8Kq', 410],
+    ['wordpress', '/?p=12&code=a8Kq', 410],
+    ['huggingface', `${MODEL}?Expires=${soon}&Signature=${TOKEN}&Key-Pair-Id=1`, 410],
+    ['huggingface', `${MODEL}?c=a8Kq`, 410],
+    ['huggingface', `${MODEL}?download=true`, 200],
+    ['static', '/manual.pdf?v=2&utm_source=mail', 200],
+    ['wordpress', '/?p=12&paged=2', 200],
+    ['hls', '/1.mp4?_HLS_msn=4', 200],
     ['static', `/assets/hero-${TOKEN}.jpg`, 200],
     ['static', `/_next/static/${TOKEN}/_ssgManifest.js`, 200],
     ['static', '/font.woff2?dd67030699838ea613ee6dbda90effa6', 200],
@@ -182,6 +252,20 @@ describe('A preset and links', () => {
     expect((await get(OFFICE, path)).status).toBe(status);
     fail();
     expect((await get(OFFICE, path)).status).toBe(status === 200 ? 200 : 503);
+  });
+
+  it.each([
+    [`/a/1/a-1.jar?token=${TOKEN}`, 503],
+    ['/a/1/a-1.jar?c=a8Kq', 503],
+    [`/${TOKEN}/a/1/a-1.jar`, 503],
+    ['/a/1/a-1.jar', 200],
+  ])('maven answers %s with %d in an outage, after the lifetime of the origin', async (path, status) => {
+    const file = { body: 'a', headers: { 'cache-control': 'max-age=1' } };
+    const { get, fail, under } = await serve(file, { preset: 'maven' });
+    await get(OFFICE, path);
+    under.demand.push(2_000);
+    fail();
+    expect((await get(OFFICE, path)).status).toBe(status);
   });
 
   it('does not open an expired short link in an outage', async () => {

@@ -53,6 +53,8 @@ export interface MethodCommand<Call, Result> {
   readonly progress?: (params: Call) => string | undefined;
   /** Text for standard error after the call, if standard output must have only the result. May be empty. */
   readonly remark?: (result: Result) => string;
+  /** Whether the output has a secret. */
+  readonly isSecret?: true;
   readonly follow?: Following<Call, Result>;
   /** For a command that changes one PoP, by default its own: returns the one that is named. */
   readonly subject?: (params: Call) => string | undefined;
