@@ -12,6 +12,7 @@ import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { Lookup, type Selected } from '../cache/lookup.ts';
 import { storedFields } from '../cache/stored-response.ts';
+import { ticketFor } from '../cache/ticket.ts';
 import type { CachePolicy } from '../semantics/cache-policy.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
@@ -73,8 +74,7 @@ export class Shadows {
   }
 
   ticket(resolved: Resolved): FetchTicket {
-    const { key, key16 } = nameOf(resolved);
-    return this.#context.deps.index.begin(key, key16, resolved.site.id, resolved.effectiveRules.configHash);
+    return ticketFor(this.#context, resolved, nameOf(resolved));
   }
 
   /** Returns the shadow that a request selects. Asks the PoPs that have one, unless that of this PoP `suffices`. */
