@@ -79,7 +79,7 @@ const SETTING: Meanings<typeof SETTINGS> = {
   overflow:
     '`true` lets a PoP whose link is full [redirect browsers and players](../guides/fronts.md#a-full-link) to another PoP. `"downloads"` also redirects the downloads of other programs.',
   keepRemoved:
-    'How long a file is [served after the origin has lost it](../guides/presets.md#deploy-without-breaking-open-pages). By default `"1d"` for scripts, style sheets and fonts with `Cache-Control: immutable`.',
+    'How long a file is [served after the origin has lost it](../guides/presets.md#deploy-without-breaking-open-pages).',
   staleIfError:
     'How long an expired response is served [while the origin fails](caching.md#while-the-origin-fails), such as `"3d"`. It overrules `s-maxage` and `stale-if-error`, but not `must-revalidate` or a purge.',
   ignore:

@@ -10,7 +10,8 @@
 // An oracle may demand more than this file, as the table of sharing does, but never less.
 
 /** The reasons of an origin for another response that a preset may overrule. */
-export type Overruled = 'deny list' | 'cookie for a file' | 'signed picture with a long name';
+export type Overruled =
+  'deny list' | 'address or listed cookie' | 'cookie for a file' | 'signed picture with a long name';
 
 /** What an oracle must state to use a row. Times are ms. */
 interface Facts {
@@ -77,14 +78,15 @@ const ROWS: { readonly [R in Row]: { readonly name: string; covers(facts: Facts[
   /** A rule that the operator wrote does what it says. */
   4: { name: 'rule of the operator', covers: ({ isWritten }) => isWritten },
   /**
-   * A preset assumes the kind of software that it names, and its hits ignore the origin's deny lists and countries. Under
+   * A preset's hit is what the origin gives a stranger. It also goes to clients whom the origin would treat otherwise for their
+   * address, or for a cookie that the preset lists. Under
    * `static` and `wordpress`, files do not depend on cookies, a picture with a long name is fingerprinted and not signed, and
    * `keepRemoved` keeps such a file that was public. Allow lists, signed downloads and plugins are no exceptions.
    */
   5: {
     name: 'assumption of a preset',
     covers: ({ preset, cause }) =>
-      cause === 'deny list'
+      cause === 'deny list' || cause === 'address or listed cookie'
         ? preset !== undefined
         : cause !== undefined && (preset === 'static' || preset === 'wordpress'),
   },
@@ -101,7 +103,7 @@ const ROWS: { readonly [R in Row]: { readonly name: string; covers(facts: Facts[
   7: { name: 'lost write', covers: ({ isWriteLost }) => isWriteLost },
   /**
    * A client that joins ranges without `If-Range` can mix versions if a stored file expires or is purged meanwhile, or if the
-   * file has changed in the last 10 s. A player's ranges of audio and video are not confirmed first.
+   * file has changed in the last 10 s. A client that says it is a media player does not wait for that check.
    */
   8: {
     name: 'ranges without If-Range',

@@ -14,12 +14,6 @@ export interface RedSeed {
 
 export const RED_SEEDS: readonly RedSeed[] = [
   {
-    world: 'crowds',
-    seed: 4_100_017,
-    what: /^an edition with the same ETag is served after a write, by a PoP that was down$/,
-    cause: 'A PoP that starts without its peers revalidates, and a write that has kept the ETag gives a 304.',
-  },
-  {
     world: 'logins',
     seed: 4,
     basic: true,
@@ -29,29 +23,9 @@ export const RED_SEEDS: readonly RedSeed[] = [
   },
   {
     world: 'logins',
-    seed: 310_193,
-    basic: true,
-    what: /^effect: a request for the rest of a body renews a session too late for its client$/,
-    cause:
-      'If the origin fails or refuses guests, a shared body is continued with the session of its reader.',
-  },
-  {
-    world: 'logins',
-    seed: 2_000_006,
-    what: /^effect: a one-time picture is used up, by a preset that omits cookies$/,
-    cause: 'A preset requests a picture without cookies, and again with them if it cannot be stored.',
-  },
-  {
-    world: 'logins',
     seed: 2_000_006,
     what: /^difference: a preset gives a member without a session what guests get$/,
     cause: "The origin knows a member by an address, a key or a tracker's cookie, and says so in no header.",
-  },
-  {
-    world: 'logins',
-    seed: 2_000_015,
-    what: /^effect: a client cannot write with the ETag that it has read, compressed by a preset$/,
-    cause: 'A compressed response has a weak ETag, which If-Match does not accept.',
   },
 ];
 

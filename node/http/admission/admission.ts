@@ -193,6 +193,9 @@ export const ruledRequest = ({
   raw: request.raw,
 });
 
+/** The parameters with which S3 sends other bytes than the object has now. A bucket gets no query from a PoP. */
+const OF_OTHER_OBJECT = /[?&](versionId|partNumber)=/;
+
 /** Evaluates the request conditions, and then removes from the request what the origin must not get. */
 function withRules(admitted: Admitted, limits: AdmissionDeps['limits']): Admitted {
   const { kind, client, request, resolved, bypass: usual, signIn } = admitted;
@@ -201,6 +204,13 @@ function withRules(admitted: Admitted, limits: AdmissionDeps['limits']): Admitte
   const action = actionOf(effectiveRules, ruled);
   const limiters = limitersOf(effectiveRules, ruled);
   if (limiters) request.limits = limits?.ticketFor(resolved.site, limiters, client);
+  const selector =
+    effectiveRules.settings.originAuth?.kind === 's3' && OF_OTHER_OBJECT.exec(resolved.verbatim)?.[1];
+  if (selector && !effectiveRules.settings.authorize)
+    throw new PresageError(
+      'HTTP_MALFORMED',
+      `this site serves only whole objects in their present version; remove ${selector}`,
+    );
   let bypass = usual ?? (action && 'rule');
   // Bypass if the key drops a parameter such as `?acl`. The origin would authorize and send another resource.
   if (effectiveRules.settings.authorize && !dropsOnlySignature(resolved)) bypass ??= 'authorize';

@@ -184,7 +184,7 @@ export class SpotChecks implements Chooser {
         this.#active -= 1;
       });
     // Serve a kept file although the origin has removed it, because an open page may still need that script.
-    if (!actual?.body.bytes || outlives(check.resolved, check.stored, actual)) return hit;
+    if (!actual?.body.bytes || outlives(check.resolved, actual)) return hit;
     // Serve the hit after an inconclusive error. The origin may fail on what a rule removes, such as long cookies.
     if (isInconclusive(check, actual) && !isRefusal(actual.status)) return hit;
     exchange.request.restore();
@@ -248,7 +248,7 @@ export class SpotChecks implements Chooser {
     const counted = parts.length > 0 ? 'unknown' : undefined;
     record.add(compared, counted);
     const found =
-      counted && !outlives(resolved, stored, response) ? await this.#causeOf(check, held, actual) : undefined;
+      counted && !outlives(resolved, response) ? await this.#causeOf(check, held, actual) : undefined;
     this.#context.deps.metrics.count('spot_checks_total', { result: found?.cause ?? counted ?? 'equal' });
     if (!found) return;
     const { cause, noise, ...narrowed } = found;

@@ -5,7 +5,7 @@ import type { EdgeContext } from '../cache/context.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import type { CachePolicy } from '../semantics/cache-policy.ts';
 import { type Fields, withoutFields } from '../semantics/fields.ts';
-import { clearanceOf, unkeyedList } from '../semantics/unkeyed.ts';
+import { clearanceOf, unkeyedIn, unkeyedList, unkeyedSetOf } from '../semantics/unkeyed.ts';
 import { nameOf, personalOf, unkeyedPartOf } from '../semantics/variants.ts';
 import { ConstantHeaders } from './constant-headers.ts';
 import type { FillRequest, UpstreamRequest } from './fill.ts';
@@ -20,12 +20,15 @@ import { backgroundRequest, detached, fieldsSelecting } from './requests.ts';
 // client sends the same value, a second one never comes. The common variant is then fetched after the first response,
 // and is *cleared* for that value: peers can have it, but requests with another value still miss.
 //
+// - If only a preset gives the common variant its lifetime, it serves a header only after two values have got its body.
 // - The shared response always comes from a request without the unknown headers.
 // - It is stored only if it has the body that the clients got. An equal ETag proves nothing: an API key may change the
 //   bytes and keep it. So a range, which has no body to compare, starts no attempt.
 // - A failed attempt is remembered for that body, and `constant-headers.ts` backs off for headers that keep mattering.
 
 const TRIED_MAX = 16_384;
+/** Sets of names that one response remembers. Clients choose them. */
+const IGNORED_MAX = 8;
 /** Shortest lifetime for which other PoPs may save more requests than the one that clears a constant header, ms. */
 const LIFETIME_MIN_MS = 30_000;
 /** The parts of a variant key by which Next.js selects a form of a page. They identify no client. */
@@ -72,8 +75,16 @@ export class CommonVariants {
       .map((other) => this.#context.stored(other, site))
       .filter((other) => areSame(fingerprintOf(other, other.bodyId), fingerprint, 'body'));
     const evidence = equal.filter((other) => other.clearance === undefined);
-    if (evidence.some((other) => !other.isParticular && other.fresh(deps.demand.now()))) return;
-    if (evidence.length >= 2) return void (await this.#fetch(request, model, fields, undefined));
+    const names = unkeyedSetOf(request.lines, stored.headers);
+    const isIgnored = evidence.filter((other) => unkeyedIn(other.headers).join(' ') === names).length >= 2;
+    const known = evidence.find((other) => !other.isParticular && other.fresh(deps.demand.now()));
+    if (known || evidence.length >= 2) {
+      const common = known?.replica ?? (await this.#fetch(request, model, fields, undefined));
+      const shared = common && this.#context.stored(common, site);
+      if (shared && isIgnored && (shared.ignored?.size ?? 0) < IGNORED_MAX)
+        shared.ignored = new Set(shared.ignored).add(names);
+      return;
+    }
     const isCleared = equal.some(
       (other) => !other.isParticular && deps.index.validity(other.replica) === 'valid',
     );
@@ -92,18 +103,19 @@ export class CommonVariants {
     const names = unkeyedList(lines, headers);
     // Clear no variant for cookies. They belong to one person, who stays at one PoP, so no peer would use it.
     if (names === '' || names.split(' ').includes('cookie')) return;
-    await this.#constant.attempt(`${resolved.site.id} ${names}`, unkeyedPartOf(lines, model), () =>
-      this.#fetch(request, model, fields, clearanceOf(lines, headers, resolved.key16)),
-    );
+    await this.#constant.attempt(`${resolved.site.id} ${names}`, unkeyedPartOf(lines, model), async () => {
+      const common = await this.#fetch(request, model, fields, clearanceOf(lines, headers, resolved.key16));
+      return common === undefined ? undefined : common !== false;
+    });
   }
 
-  /** Returns whether the common variant has the body of `model`, or `undefined` if that was tried before. */
+  /** Returns the common variant if it has the body of `model`, and otherwise false, or `undefined` if that was tried before. */
   async #fetch(
     { resolved, requester }: UpstreamRequest,
     model: Model,
     fields: Fields,
     clearance: string | undefined,
-  ): Promise<boolean | undefined> {
+  ): Promise<Replica | false | undefined> {
     const { deps, options } = this.#context;
     const id = [resolved.key16, resolved.effectiveRules.configHash, model.variant, model.bodyId].join();
     if (this.#tried.has(id)) return undefined;
@@ -114,7 +126,7 @@ export class CommonVariants {
     // Ignore a failure, which the origin client has counted.
     const common = await this.#complete(request).catch(() => undefined);
     if (common) this.#tried.delete(id);
-    return common !== undefined;
+    return common ?? false;
   }
 }
 

@@ -11,7 +11,7 @@ import { discard } from '../origins/bodies.ts';
 import { FOR_ALL } from '../semantics/cached-for.ts';
 import { formatDate, parseDate } from '../semantics/date.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
-import { isRemoval, keepMsOf, REMOVED_FIELD } from '../semantics/removals.ts';
+import { isRemoval, REMOVED_FIELD } from '../semantics/removals.ts';
 import { type RequestLines, variantOf } from '../semantics/vary.ts';
 import type { Fill, FillRequest } from './fill.ts';
 import { fillFor } from './fill-request.ts';
@@ -57,10 +57,7 @@ export class RemovedFiles {
     if (obtained.kind !== 'fetched') return obtained;
     const { fetched } = obtained;
     const { key, effectiveRules } = request.resolved;
-    if (
-      !isRemoval(effectiveRules.settings, key, fetched.response) ||
-      keepMsOf(effectiveRules.settings, key) === 0
-    )
+    if (!isRemoval(effectiveRules.settings, key, fetched.response) || !effectiveRules.settings.keepRemoved)
       return obtained;
     // Keep files only for anonymous requests, because origins also refuse credentials with 404 or a login page.
     if (request.lane !== 'anonymous' || sliceOf(key)) return obtained;
@@ -157,7 +154,7 @@ export class RemovedFiles {
     const date = firstOf(headers, REMOVED_FIELD);
     const removedAt = date === undefined ? now : (parseDate(date, now) ?? 0);
     // Allow a date in the future too, because it may come from the clock of another PoP.
-    return Math.abs(now - removedAt) < keepMsOf(resolved.effectiveRules.settings, resolved.key, headers);
+    return Math.abs(now - removedAt) < (resolved.effectiveRules.settings.keepRemoved ?? 0);
   }
 }
 

@@ -4,6 +4,7 @@ import { matchesMarker } from '../../../protocol/core/fingerprint.ts';
 import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import { fileKeyOf } from '../../../protocol/core/slices.ts';
 import type { Discarded, Stripped } from '../../../protocol/replication/parent-messages.ts';
+import { hasFileTrait } from '../../../protocol/sites/file-types.ts';
 import { presetOf } from '../../../protocol/sites/folders.ts';
 import { mayBeLink } from '../../../protocol/sites/url-tokens.ts';
 import type { Resolved } from '../admission/request.ts';
@@ -48,12 +49,13 @@ export async function validated(
   return NARROWED.has(status) || isDistress(status) ? 'inconclusive' : 'refused';
 }
 
-/** A link may work only once, so the setting leaves out a signed one. That of a preset leaves out any URL that may be one. */
+/** A link may work only once, so the setting leaves out a signed one. That of a preset leaves out any URL that may be one, and pictures. */
 export function stripsCookies({ site, effectiveRules, signed, key }: Resolved): boolean {
   if (effectiveRules.settings.stripCookies !== true || signed) return false;
   const preset =
     isFromPreset(site, effectiveRules, 'stripCookies') && presetOf(site, effectiveRules.settings);
-  return !preset || !mayBeLink(fileKeyOf(key), preset);
+  const file = fileKeyOf(key);
+  return !preset || !(hasFileTrait(file, 'image') || mayBeLink(file, preset));
 }
 
 /** Whether each use of a response goes to the origin, which then expects to see who asks. Only the operator can waive that. */

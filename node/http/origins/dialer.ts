@@ -12,6 +12,8 @@ import { isPublicAddress } from './addresses.ts';
 import type { Server } from './attempt.ts';
 import { dialError } from './failures.ts';
 
+/** A timeout passes in this many steps. Time in which the process does not run is not the origin's, and uses up only one. */
+const TIMEOUT_STEPS = 10;
 /** Head start of an address over the next one, real ms (RFC 8305 §5). */
 const STAGGER_MS = 250;
 /** Silence after which TCP probes a connection, real ms. */
@@ -55,7 +57,9 @@ export class OriginDialer {
 
   /** Throws `ORIGIN_TIMEOUT`, `ORIGIN_TLS`, `ORIGIN_UNREACHABLE` or `ORIGIN_REDIRECT`, also once `deadline` is aborted. */
   async dial(protocol: 'http/1.1' | 'h2', deadline = new AbortController()): Promise<Socket> {
-    const late = this.#io.timer(this.#timeoutMs, () => {
+    let steps = TIMEOUT_STEPS;
+    const late = this.#io.timer(this.#timeoutMs / TIMEOUT_STEPS, () => {
+      if (--steps > 0) return late.refresh();
       deadline.abort(new PresageError('ORIGIN_TIMEOUT', undefined, { proxyStatus: 'connection_timeout' }));
     });
     try {

@@ -10,7 +10,7 @@ import type { Fills } from '../fills/fills.ts';
 import { backgroundRequest, resolvedKey } from '../fills/requests.ts';
 import { importsOf } from '../formats/scripts.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
-import { isRemoved, isVersionedCode, keepMsOf } from '../semantics/removals.ts';
+import { isRemoved, isVersionedCode } from '../semantics/removals.ts';
 import { keyOf } from './reader.ts';
 
 /** Pause before each file of a site, real ms. */
@@ -69,7 +69,7 @@ export class LazyScripts {
     const now = this.#context.deps.clock.monotonic();
     // Skip URLs with a query, because clients can invent any number of them.
     if (now < (this.#seen.get(key16) ?? 0) || key.includes('?') || !isVersionedCode(key)) return;
-    if (keepMsOf(effectiveRules.settings, key) === 0 || isNeverCached(site, key)) return;
+    if (!effectiveRules.settings.keepRemoved || isNeverCached(site, key)) return;
     const queue = this.#queues.get(site.id);
     if (queue && queue.length >= WAITING_MAX) return;
     this.#seen.set(key16, now + REPEAT_MS);
@@ -93,8 +93,6 @@ export class LazyScripts {
     const { site } = resolved;
     const replica = await this.#obtain(file);
     if (!replica || !SCRIPT.test(resolved.key) || isRemoved(replica.headers)) return;
-    // Follow no imports of a script that would not be kept after its removal. The files of one build are kept alike.
-    if (keepMsOf(resolved.effectiveRules.settings, resolved.key, replica.headers) === 0) return;
     const coding = firstOf(replica.headers, 'content-encoding');
     for (const url of await importsOf(`http://${resolved.key}`, this.#context.read(replica), coding)) {
       const key = keyOf(new URL(url), resolved);

@@ -62,7 +62,7 @@ async function freshenByHead(
   const { response } = fetched;
   const { headers } = response;
   if (response.status !== 200 || stored.status !== 200 || request.conditional) return;
-  if (outlives(resolved, stored, response)) return;
+  if (outlives(resolved, response)) return;
   if (variantFor(request.lines, response) !== stored.replica.variant) return;
   const received = (['etag', 'last-modified'] as const)
     .map((name) => [firstOf(headers, name), firstOf(stored.headers, name)] as const)

@@ -45,6 +45,22 @@ export const isCompressible = (fields: Fields, size = TEXT_SIZES.least): boolean
   firstOf(fields, 'content-encoding') === undefined &&
   isTransformable(fields, size);
 
+const FORM_SUFFIX = /-presage-(?:br|zstd|gzip|identity)"/g;
+
+/** A form has an ETag of its own, so that no range joins it with the original. It stays strong, because If-Match needs that. */
+const tagOfForm = (tag: string, form: Form): string =>
+  tag.startsWith('W/') ? tag : tag.endsWith('"') ? `${tag.slice(0, -1)}-presage-${form}"` : `W/${tag}`;
+
+/** Returns header lines whose conditions name the origin's ETag in place of that of a form, unless they guard a range. */
+export function withOriginTags(raw: readonly string[]): readonly string[] {
+  if (!raw.some((text) => text.includes('-presage-'))) return raw;
+  const hasRange = raw.some((text, at) => at % 2 === 0 && text.toLowerCase() === 'range');
+  const condition = hasRange ? /^if-none-match$/i : /^if(?:-(?:none-)?match)?$/i;
+  return raw.map((text, at) =>
+    at % 2 === 1 && condition.test(raw[at - 1]!) ? text.replace(FORM_SUFFIX, '"') : text,
+  );
+}
+
 /** Returns the fields of one form of a response that has several. */
 export function codedFields(fields: Fields, form: Form): Fields {
   const varied: Fields = varyNames(fields).includes('accept-encoding')
@@ -53,8 +69,6 @@ export function codedFields(fields: Fields, form: Form): Fields {
   if (form === codingOf(fields)) return varied;
   const kept = varied
     .filter(([name]) => !OF_BYTES.has(name))
-    .map(
-      ([name, value]) => [name, name === 'etag' && !value.startsWith('W/') ? `W/${value}` : value] as const,
-    );
+    .map(([name, value]) => [name, name === 'etag' ? tagOfForm(value, form) : value] as const);
   return [...kept, ['content-encoding', form]];
 }

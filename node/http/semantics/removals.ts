@@ -1,15 +1,12 @@
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
 import { extensionPattern } from '../../../protocol/sites/file-types.ts';
-import { Directives } from './directives.ts';
-import { type Fields, firstOf, linesOf } from './fields.ts';
+import { type Fields, firstOf } from './fields.ts';
 import { isFallback } from './media-types.ts';
 import type { ResponseHead } from './variants.ts';
 
 /** Field of a stored file that the origin no longer has: the date at which a PoP first noticed that. */
 export const REMOVED_FIELD = 'presage-removed';
-/** Default of `keepRemoved` for the immutable code of pages, ms. */
-const KEEP_MS = 86_400_000;
 
 /** Files that an open page needs. Pictures and documents are left out, because people delete those on purpose. */
 const CODE = new RegExp(`${extensionPattern('bundled')}$`);
@@ -21,14 +18,6 @@ const HASHED = /(?:[/.-][\da-f]{8,64}|[.-](?=[a-z_-]{0,7}[A-Z\d])[\w-]{8})(?:\.(
 export function isVersionedCode(key: string): boolean {
   const path = withoutQuery(key);
   return CODE.test(path) && (BUNDLED.test(path) || HASHED.test(path));
-}
-
-/** Returns for how long a file outlives its removal, ms. Without its `headers`, the result is an upper bound. */
-export function keepMsOf({ keepRemoved }: Settings, key: string, headers?: Fields): number {
-  if (keepRemoved !== undefined) return keepRemoved;
-  if (!CODE.test(withoutQuery(key))) return 0;
-  const isImmutable = !headers || new Directives(linesOf(headers, 'cache-control')).has('immutable');
-  return isImmutable ? KEEP_MS : 0;
 }
 
 /** Whether a response means that the origin lacks a file. A bucket that may not be listed sends 403 for that. */
@@ -43,12 +32,11 @@ export const isRemoval = (
 
 export const isRemoved = (headers: Fields): boolean => firstOf(headers, REMOVED_FIELD) !== undefined;
 
-/** Whether a `stored` file is served although the origin has sent this `response`. */
+/** Whether a stored file is served although the origin has sent this `response`. */
 export const outlives = (
   {
     key,
     effectiveRules: { settings },
   }: { readonly key: string; readonly effectiveRules: { readonly settings: Settings } },
-  stored: ResponseHead,
   response: ResponseHead,
-): boolean => isRemoval(settings, key, response) && keepMsOf(settings, key, stored.headers) > 0;
+): boolean => isRemoval(settings, key, response) && !!settings.keepRemoved;

@@ -106,13 +106,15 @@ const COMMON = [
   ...['user-agent', 'from', 'dnt', 'priority', 'purpose', 'save-data', 'upgrade-insecure-requests'],
   ...['sec-ch-ua*', 'sec-fetch-*', 'sec-gpc', 'sec-purpose', 'sec-speculation-tags', 'x-moz', 'x-purpose'],
   // Proxies, media players and package managers
-  ...['cdn-loop', 'surrogate-capability', 'cmcd-*', 'icy-metadata', 'npm-*', 'pacote-*'],
-  ...['docker-distribution-api-version', 'getcontentfeatures.dlna.org'],
+  ...['cdn-loop', 'surrogate-capability', 'cmcd-*', 'icy-metadata', 'npm-*', 'pacote-*', 'cargo-protocol'],
+  ...['docker-distribution-api-version', 'getcontentfeatures.dlna.org', 'cast-device-capabilities'],
   // aria2 and Mastodon. Neither header can name a person, unlike the Signature that may come with Date.
   ...['want-digest', 'date'],
 ];
 /** No ordinary value of a harmless header contains markup, which an origin might copy into a page. */
 const MARKUP = /<[a-z/!]/i;
+/** The webviews of Android name their app in X-Requested-With. Scripts write `XMLHttpRequest` there, to get a part of a page. */
+const ANDROID_APP = /^[a-z]\w*(?:\.\w+)+$/i;
 /** Headers that only identify a request. */
 const IDENTIFIERS = [
   'amz-sdk-*',
@@ -166,6 +168,8 @@ function patternWith(further: readonly string[]): RegExp {
 
 /** Whether a forwarded header could change a response although Vary does not name it. */
 export function isSuspicious(name: string, value: string, harmless: RegExp): boolean {
+  // The name of an app says no more than User-Agent.
+  if (name === 'x-requested-with' && ANDROID_APP.test(value)) return !harmless.test('user-agent');
   return (
     !UNDERSTOOD.has(name) &&
     ((name !== 'via' && !harmless.test(name)) || (value.includes('<') && MARKUP.test(value)))

@@ -12,11 +12,14 @@ const NAME_LENGTH_MAX = 48;
 
 /** Returns the value of `UNKEYED_FIELD`, which is empty if the request has no such header. */
 export const unkeyedList = (lines: RequestLines, headers: Fields): string =>
-  [...new Set(unkeyedNames(lines, { headers }).toSorted())]
-    .filter((name) => !name.startsWith(':'))
-    .slice(0, NAMES_MAX)
+  unkeyedSetOf(lines, headers)
+    .split(' ', NAMES_MAX)
     .map((name) => name.slice(0, NAME_LENGTH_MAX))
     .join(' ');
+
+/** Like `unkeyedList`, with all names in full. */
+export const unkeyedSetOf = (lines: RequestLines, headers: Fields): string =>
+  [...new Set(unkeyedNames(lines, { headers }).toSorted())].filter((name) => !name.startsWith(':')).join(' ');
 
 /** Returns the names that the fields of a response record. */
 export const unkeyedIn = (fields: Fields): string[] => firstOf(fields, UNKEYED_FIELD)?.split(' ') ?? [];

@@ -83,7 +83,7 @@ describe('Compression', () => {
         expect(answer).toMatchObject({
           coding,
           text: PAGE,
-          fields: { vary: 'Accept-Encoding', etag: 'W/"a"' },
+          fields: { vary: 'Accept-Encoding', etag: expect.stringMatching(/^"a-presage-\w+"$/) },
         });
         expect(answer.fields['accept-ranges']).toBeUndefined();
         expect(answer.size).toBeLessThan(PAGE.length / 4);
@@ -142,13 +142,17 @@ describe('Compression', () => {
       coding: undefined,
       text: 'one',
     });
-    expect(await get({ ...GZIP, range: 'bytes=3-5', 'if-range': 'W/"a"' })).toMatchObject({
+    expect(await get({ ...GZIP, range: 'bytes=3-5', 'if-range': '"a-presage-gzip"' })).toMatchObject({
       status: 200,
       text: PAGE,
     });
-    expect(await get({ ...GZIP, 'if-none-match': 'W/"a"' })).toMatchObject({
+    const unchanged = { ...GZIP, 'if-match': '"a-presage-gzip"' };
+    expect([(await get(unchanged)).status, (await get({ ...unchanged, range: 'bytes=3-5' })).status]).toEqual(
+      [200, 412],
+    );
+    expect(await get({ ...GZIP, 'if-none-match': '"a-presage-gzip"' })).toMatchObject({
       status: 304,
-      fields: { etag: 'W/"a"', vary: 'Accept-Encoding' },
+      fields: { etag: '"a-presage-gzip"', vary: 'Accept-Encoding' },
     });
     expect(await get(GZIP, 'HEAD')).toMatchObject({ status: 200, coding: 'gzip', size: 0 });
     expect(count('gzip', 'stored')).toBeUndefined();

@@ -36,7 +36,7 @@ it.each([
   [{ preset: 'static' }, '/assets/Brand-SemiBold.woff2', BRIEF, 404, 'new'],
   [{ preset: 'static' }, '/assets/view-B3xk_9aQ.js', BRIEF, 404, 'old'],
   [{}, '/assets/view-B3xk_9aQ.js', BRIEF, 404, 'new'],
-  [{}, '/view.js', { 'cache-control': 'max-age=1, immutable' }, 404, 'old'],
+  [{}, '/view.js', { 'cache-control': 'max-age=1, immutable' }, 404, 'new'],
 ])(
   'With %j, %s with %j and then a %i gets the %s response',
   async (keys, path, headers, status, expected) => {

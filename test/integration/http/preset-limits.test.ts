@@ -217,6 +217,31 @@ describe('A preset in front of a public origin', () => {
   });
 });
 
+describe('A preset and unknown headers', () => {
+  it('gives a client with an API key its own response', async () => {
+    const { get, origin } = await serve({ body: '' });
+    origin.handler = ({ headers }, response) => void response.end(headers['x-key'] ?? 'guest');
+    for (const key of [undefined, 'a', 'b', 'c', undefined, 'a'])
+      expect((await get(OFFICE, '/a.zip', key ? { 'x-key': key } : {})).text).toBe(key ?? 'guest');
+  });
+
+  it.each([true, false])(
+    'shares after equal bodies, but only for that header (a guest first: %s)',
+    async (isFirst) => {
+      const { get, origin } = await serve({ body: '' });
+      origin.handler = ({ headers }, response) => void response.end(headers['x-key'] ?? 'guest');
+      if (isFirst) await get(OFFICE);
+      let device = 0;
+      const statusOf = async (headers: object) =>
+        (await get(OFFICE, '/a.zip', headers)).headers['cache-status'];
+      await expect.poll(() => statusOf({ 'x-device': `${device++}` })).toContain('; hit');
+      expect([device <= 4, (await get(OFFICE, '/a.zip', { 'x-key': 'a' })).text]).toEqual([true, 'a']);
+      expect(await statusOf({ 'x-requested-with': 'com.example.app' })).toContain('; hit');
+      expect(await statusOf({ 'x-requested-with': 'XMLHttpRequest' })).not.toContain('; hit');
+    },
+  );
+});
+
 describe('A preset and links', () => {
   const TOKEN = 'kX3pQ9zLm2Vb7RtY5wNc8A';
   const soon = Math.floor(Date.now() / 1000) + 600;

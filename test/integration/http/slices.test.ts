@@ -277,10 +277,20 @@ describe('Sliced files', () => {
       return origin.requests.length;
     }
 
-    it('gives all ranges of a partly stored file from its new version', async () => {
+    it('gives HEAD the size that belongs to the ranges after it', async () => {
       await change('application/zip');
-      await Promise.all([0, 1, 5].map((at) => expectRange(at * MIB, (at + 1) * MIB, NEW)));
+      origin.put('/film', NEW.subarray(5));
+      const { headers } = await fetch(`${under.url}/film`, { method: 'HEAD' });
+      expect(headers.get('content-length')).toBe(`${NEW.length - 5}`);
     });
+
+    it.each(['application/zip', 'video/mp4'])(
+      'gives all ranges of a partly stored %s from its new version',
+      async (type) => {
+        await change(type);
+        await Promise.all([0, 1, 5].map((at) => expectRange(at * MIB, (at + 1) * MIB, NEW)));
+      },
+    );
 
     it('confirms an unchanged file once for all ranges of ten seconds', async () => {
       const asked = await change('application/zip');
@@ -292,7 +302,8 @@ describe('Sliced files', () => {
 
     it.each([
       ['a wholly stored file', 'application/zip', true, {}],
-      ['a video', 'video/mp4', false, {}],
+      ['a video for a browser', 'video/mp4', false, { 'sec-fetch-dest': 'video' }],
+      ['a video for a player', 'video/mp4', false, { 'user-agent': 'VLC/3.0.21 LibVLC/3.0.21' }],
       ['a range with If-Range', 'application/zip', false, { 'if-range': '"1"' }],
     ])('does not confirm %s', async (_, type, isWhole, headers) => {
       const asked = await change(type, isWhole);

@@ -7,7 +7,7 @@ import { FileOrigin, MIB } from '../../support/file-origin.ts';
 type Headers = Record<string, string>;
 
 const FILM = randomBytes(10 * MIB);
-const APP = { 'x-requested-with': 'com.example.app' };
+const APP = { 'x-app': 'com.example.app' };
 
 async function begin() {
   const origin = new FileOrigin();
@@ -50,14 +50,12 @@ describe('The ranges of a large file', () => {
     ['a weak ETag', { etag: 'W/"a"' }, APP],
     ['only a date', { etag: undefined, 'last-modified': 'Thu, 01 Jan 2015 00:00:00 GMT' }, APP],
     ['private', { 'cache-control': 'private, max-age=60' }, APP],
-    ['Vary on the header', { vary: 'x-requested-with' }, APP],
+    ['Vary on the header', { vary: 'x-app' }, APP],
     ['a token', { 'cache-control': 'public, max-age=60' }, { ...APP, authorization: 'Bearer a' }],
   ])('cause no request without the header with %s', async (_, fields, headers) => {
     const { get, origin } = await begin();
     origin.fields = fields;
     for (const _ of [1, 2, 3]) await get(headers);
-    expect(origin.requests.map((sent) => sent['x-requested-with'])).toEqual(
-      Array(3).fill(APP['x-requested-with']),
-    );
+    expect(origin.requests.map((sent) => sent['x-app'])).toEqual(Array(3).fill(APP['x-app']));
   });
 });

@@ -18,6 +18,8 @@ export interface Exchange extends Period, Target {
   readonly visit: Visit;
   readonly read: Read;
   readonly address: string;
+  /** Whether its User-Agent says that it plays media. */
+  readonly isPlayer: boolean;
   /** The condition that it has sent. */
   readonly condition: string | undefined;
   head?: { readonly at: number; readonly status: number; readonly headers: ReadonlyMap<string, string> };

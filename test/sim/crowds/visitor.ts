@@ -42,6 +42,7 @@ export async function playVisit(stage: Stage, visit: Visit, index: number): Prom
       visit,
       read,
       address,
+      isPlayer: plot.files[visit.file]!.extension === 'mp4' && visit.client % 3 !== 1,
       condition: read.condition && isUsable ? validator : undefined,
       start: stage.now(),
       end: Number.POSITIVE_INFINITY,
@@ -80,12 +81,15 @@ async function send(stage: Stage, exchange: Exchange): Promise<NonNullable<Excha
   return response.whole ? 'whole' : connection.hasLeft ? 'left' : 'cut';
 }
 
-function headersOf({ setup: { credential } }: Plot, { visit, read, condition }: Exchange): string[] {
+function headersOf(
+  { setup: { credential } }: Plot,
+  { visit, read, condition, isPlayer }: Exchange,
+): string[] {
   const { person, extra, client } = visit;
   const { range } = read;
   const prefix = { 'x-api-key': '', authorization: 'Bearer ', cookie: 'session=' }[credential];
   return [
-    ['user-agent', 'Mozilla/5.0'],
+    ['user-agent', isPlayer ? 'VLC/3.0' : 'Mozilla/5.0'],
     person === 'guest' ? [] : [credential, prefix + person],
     extra === 'x-device' ? ['x-device', `phone-${client}`] : [],
     extra === 'analytics' ? ['cookie', `_ga=GA1.1.${client}`] : [],

@@ -86,7 +86,7 @@ describe('A script that a deploy has removed', () => {
     expect(await read(0)).toBe('view');
   });
 
-  it('is kept only if it is immutable code with a lifetime, or if a rule says so', async () => {
+  it('is kept only if a rule says so, and it has a lifetime', async () => {
     await start({
       rules: [
         { name: 'on', path: ['/on/*'], keepRemoved: '1h' },
@@ -95,9 +95,9 @@ describe('A script that a deploy has removed', () => {
     });
     for (const [path, cacheControl, expected] of [
       ['/app.0123abcd.js', 'max-age=600', 404],
-      ['/app.js?v=2', 'max-age=600, immutable', 'file'],
+      ['/app.js?v=2', 'max-age=600, immutable', 404],
       ['/0123456789abcdef.jpg', 'max-age=600, immutable', 404],
-      ['/main.0123abcd.css', 'no-cache', 404],
+      ['/on/main.0123abcd.css', 'no-cache', 404],
       ['/on/a.jpg', 'max-age=600', 'file'],
       [`/off${VIEW}`, 'max-age=600, immutable', 404],
     ] as const) {

@@ -153,7 +153,8 @@ describe.runIf(installed(...NEEDS))(
       const files = await build(2);
       for (const file of ['app_2_amd64.deb', 'app-2.0.dist-info', 'app-1.2.0/', 'app-2.jar'])
         expect(files).toContain(file);
-      const second = news();
+      // A file of the first build was new then, so its lifetime is short.
+      const second = news().filter((line) => !first.includes(line.replace(' 304 ', ' 200 ')));
       // The parent names one version of `app`, so Maven has never read its index.
       expect([packagesIn(ahead).length, packagesIn(second)]).toEqual([11, [`maven GET 200 ${JAR}`]]);
     });

@@ -1,11 +1,10 @@
 import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
 import { type Key16, key16Of } from '../../../../protocol/core/ids.ts';
 import { type SlicedFile, sliceCount, sliceKey } from '../../../../protocol/core/slices.ts';
-import { fileKindOf } from '../../../../protocol/sites/file-types.ts';
 import type { Admitted } from '../../admission/exchange.ts';
 import type { StoredResponse } from '../../cache/stored-response.ts';
-import { firstOf } from '../../semantics/fields.ts';
 import { namedHashOf } from '../../semantics/named-content.ts';
+import type { RequestLines } from '../../semantics/vary.ts';
 
 // Download managers and readers of Parquet join ranges without If-Range. If a partly stored file has changed, they would get
 // its stored slices from the old version, and the missing ones from the new. So the origin confirms such a file first.
@@ -14,10 +13,13 @@ import { namedHashOf } from '../../semantics/named-content.ts';
 export const RECENT_MS = 10_000;
 const FILES_MAX = 4_096;
 
-/** A player would stall for the confirmation, and survives a change of its file. */
-const isPlayed = ({ replica, headers }: StoredResponse): boolean =>
-  /^(?:audio|video)\b/i.test(firstOf(headers, 'content-type') ?? '') ||
-  ['audio', 'video'].includes(fileKindOf(replica.key));
+/** The programs and libraries that play media, as they name themselves in User-Agent. */
+const PLAYER =
+  /\b(?:AppleCoreMedia|ExoPlayer(?:Lib)?|AndroidXMedia3|stagefright|Lavf|(?:lib)?mpv|VLC|GStreamer|Kodi|NSPlayer|Roku)\b/i;
+
+/** A player would stall for the confirmation, and survives a change of its file. Any other reader of a video would not. */
+const isPlayer = (lines: RequestLines): boolean =>
+  /^(?:audio|video)$/.test(lines('sec-fetch-dest').join()) || PLAYER.test(lines('user-agent').join());
 
 /** Finds the ranges that must wait for a confirmation of their file. Each thread has its own. */
 export class JoinedRanges {
@@ -33,9 +35,11 @@ export class JoinedRanges {
   needsConfirmation({ request, resolved }: Admitted, head: StoredResponse, now: number): boolean {
     const { file, replica } = head;
     const { ifRange, ifMatch } = request.conditions;
-    const isJoined = request.range !== undefined && ifRange === undefined && ifMatch === undefined;
+    // The size in a response to HEAD is joined with the ranges that follow.
+    const isPart = request.range !== undefined || request.method === 'HEAD';
+    const isJoined = isPart && ifRange === undefined && ifMatch === undefined;
     if (!file || !isJoined || now - replica.receivedAt < RECENT_MS) return false;
-    if (isPlayed(head) || namedHashOf(file.key)) return false;
+    if (isPlayer(request.lines) || namedHashOf(file.key)) return false;
     // The content of a head ends with the hash of its version.
     if (now - (this.#wholeAt.get(replica.content) ?? Number.NEGATIVE_INFINITY) < RECENT_MS) return false;
     if (!this.#isWhole(file, resolved.site.secret)) return true;

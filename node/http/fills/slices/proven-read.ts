@@ -1,9 +1,10 @@
 import { buffer } from 'node:stream/consumers';
-import { PresageError } from '../../../../protocol/core/errors.ts';
+import { codeOf, PresageError } from '../../../../protocol/core/errors.ts';
 import { bytesOf, type Piece } from '../../../../protocol/core/ports/extents.ts';
+import type { Replica } from '../../../../protocol/core/replica.ts';
 import { HEAD_BYTES, indexAt, rangeOfSlice, type SlicedFile } from '../../../../protocol/core/slices.ts';
 import type { BodySource } from '../../cache/reply.ts';
-import type { Check, Part } from './proofs.ts';
+import { type Check, contentOf, type Part } from './proofs.ts';
 import type { SliceReader } from './slice-reader.ts';
 
 /** One pass over a whole file that must have a hash. No byte is sent before its part has been checked; see `proofs.ts`. */
@@ -28,11 +29,30 @@ export class ProvenRead {
     try {
       for await (const [index, slice] of reader.stored({ start: 0, end: this.#file.size })) {
         if (index === 0) yield await this.#checkPart(await buffer(bytesOf(head.read(0, HEAD_BYTES))));
-        await this.#checkPart(slice);
-        yield* slice instanceof Uint8Array ? [slice] : reader.piecesOf(slice);
+        if (slice instanceof Uint8Array) yield await this.#checkPart(slice);
+        else yield* this.#piecesOf(index, slice, reader);
       }
     } finally {
       this.#isFromSlices = false;
+    }
+  }
+
+  /** Yields a stored slice. If that is evicted before its end, the plain reader gets it again. */
+  async *#piecesOf(index: number, slice: Replica, reader: SliceReader): AsyncGenerator<Piece> {
+    const range = rangeOfSlice({ file: this.#file, index });
+    let sent = 0;
+    try {
+      await this.#checkPart(slice);
+      for await (const piece of reader.piecesOf(slice)) {
+        sent += piece.length;
+        yield piece;
+      }
+    } catch (error) {
+      if (codeOf(error) === 'ORIGIN_CORRUPT') throw error;
+      const bytes = await buffer(bytesOf(reader.read(range)));
+      if (this.#checked < range.end) await this.#checkPart(bytes);
+      else if (contentOf(bytes) !== slice.content) await this.#fail();
+      yield bytes.subarray(sent);
     }
   }
 
@@ -63,11 +83,13 @@ export class ProvenRead {
   }
 
   async #checkPart<T extends Part>(part: T): Promise<T> {
-    if (!(await this.#check(part))) {
-      await this.#refute();
-      throw new PresageError('ORIGIN_CORRUPT');
-    }
+    if (!(await this.#check(part))) await this.#fail();
     this.#checked += this.#nextLength;
     return part;
+  }
+
+  async #fail(): Promise<never> {
+    await this.#refute();
+    throw new PresageError('ORIGIN_CORRUPT');
   }
 }

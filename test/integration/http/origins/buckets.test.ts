@@ -27,6 +27,14 @@ const objects =
   };
 
 describe('The preset s3', () => {
+  it('refuses to send the present object in place of a version or a part', async () => {
+    const { edge } = await bucket(objects(['a']));
+    const statuses = [];
+    for (const query of ['?v=1', '?versionId=1', '?x-id=GetObject&partNumber=2'])
+      statuses.push((await edge.get(`/a${query}`)).status);
+    expect(statuses).toEqual([200, 400, 400]);
+  });
+
   it.each(['GET', 'HEAD'])('reads a renewed session token after a refusal of %s', async (method) => {
     const { edge, problems } = await bucket((request, ...rest) =>
       (request.headers['x-amz-security-token'] === 'new' ? replying(200) : error(400, 'ExpiredToken'))(

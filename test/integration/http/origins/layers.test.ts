@@ -81,6 +81,23 @@ describe('A large file that its URL names by hash', () => {
     },
   );
 
+  it.each([true, false])(
+    'is complete if its slices are evicted while its client pauses (proven: %s)',
+    async (isProven) => {
+      const { edge, open, slices, store } = await start();
+      if (isProven) await store();
+      const { body } = await open(PATH);
+      await expect.poll(() => slices().length).toBeGreaterThan(2);
+      const pieces: Buffer[] = [];
+      for await (const piece of body) {
+        if (pieces.push(piece) % 50 !== 1) continue;
+        for (const { key16, content } of slices())
+          await Promise.all([edge.index.drop(key16, ''), edge.blobs.delete(content)]);
+      }
+      expect(Buffer.concat(pieces).equals(LAYER)).toBe(true);
+    },
+  );
+
   it('loses its proof when an evicted slice returns different', async () => {
     const { origin, edge, read, slices, store } = await start();
     origin.put(PATH, LAYER, '"same"');

@@ -1,6 +1,7 @@
 import type { LookupAddress } from 'node:dns';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { createOrigin } from '../../../../node/http/origins/client.ts';
@@ -100,4 +101,14 @@ describe.runIf(hasLoopbackNetwork())('An origin whose resolver', () => {
     expect(client.canDial('http://other.test')).toBe(false);
     await expect.poll(() => client.canDial('http://other.test')).toBe(true);
   });
+});
+
+it('A connection gets its time also if the process stands still meanwhile', async () => {
+  const server = createServer().listen(0, '127.0.0.1');
+  onTestFinished(() => void server.close());
+  await once(server, 'listening');
+  const url = `http://localhost:${(server.address() as AddressInfo).port}`;
+  const dialed = new OriginDialer({ url }, 1_500, systemIo).dial('http/1.1');
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_600);
+  expect((await dialed).destroy().destroyed).toBe(true);
 });

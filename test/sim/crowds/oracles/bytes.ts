@@ -142,7 +142,7 @@ function mayJoin(
       .fetchesOf(first)
       .some((fetch) => fetch.isBackground && fetch.edition?.revision === newer && overlap(fetch, period));
   return evidence.exceptions.excuse(8, {
-    isPlayer: file.extension === 'mp4',
+    isPlayer: first.isPlayer || last.isPlayer,
     hasExpiredMeanwhile: evidence
       .fetchesOf(first)
       .filter(({ edition }) => edition?.revision === older)

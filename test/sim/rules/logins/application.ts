@@ -211,7 +211,7 @@ function pageReply(
 /** Whether the conditions of a request name this representation, so that 304 is a true response. */
 export function isUnchanged({ headers }: Request, whole: Representation): boolean {
   const { etag, 'last-modified': date } = whole.headers;
-  const tags = headers['if-none-match']?.replaceAll('W/', '').split(/, */);
+  const tags = headers['if-none-match']?.replaceAll(/W\/|-presage-\w+/g, '').split(/, */);
   return (
     tags?.includes(etag?.replace('W/', '') ?? '') ??
     (date !== undefined && headers['if-modified-since'] === date)

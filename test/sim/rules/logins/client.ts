@@ -6,8 +6,6 @@ import { newSession, sessionNameOf } from './state.ts';
 
 /** Parameters of signed links: a usual one, and those of nginx, Akamai and Cloudflare. */
 const KNOWN_LINKS = ['?token=', '?md5=', '?hdntl=', '?verify='];
-/** A mark is easy to guess, unlike a real link. That matters where no header of the origin limits the lifetime. */
-const SIGNATURE = 'q7Xk2mP9vL4wZ8nB';
 /** A range of this length has a whole stamp, bytes. */
 export const RANGE_MIN = 1_000;
 
@@ -85,13 +83,11 @@ export class Client {
   }
 
   #link(): string {
-    const { path, rule, preset } = this.#page;
+    const { path, rule } = this.#page;
     // A rule is the operator's word that the path has no other links.
     const links = Object.keys(rule).length > 0 ? KNOWN_LINKS : [...KNOWN_LINKS, ...UNKNOWN_LINKS];
     if (!this.#has('link')) return path;
-    return (
-      path + links[this.#person.id % links.length] + this.#credential('link') + (preset ? SIGNATURE : '')
-    );
+    return path + links[this.#person.id % links.length] + this.#credential('link');
   }
 
   #has(what: Login | Extra): boolean {

@@ -57,14 +57,13 @@ function spentQuota(one: Case): string | undefined {
   return `effect: a client gets ${quota.status} for ${quota.counts} that it has not caused${cause}`;
 }
 
-/** Who has read the present version may replace it. `compress` is the operator's word that a weak ETag will do. */
+/** Who has read the present version may replace it. */
 function refusedWrite({ received, copy, recording, page, request, endedAt }: Case): string | undefined {
-  const isCoded = copy?.headers['content-encoding'] !== undefined;
-  if (received?.status !== 412 || !copy || (page.rule.compress && isCoded)) return undefined;
+  if (received?.status !== 412 || !copy) return undefined;
   const at = recording.arrivals[Number(received.headers[ARRIVAL_ID])]?.at ?? endedAt;
   const { stamp, headers } = representationOf(recording, page, { ...request, method: 'GET' }, at);
   return copy.stamps[0]?.text === stamp && headers.etag?.startsWith('"')
-    ? `effect: a client cannot write with the ETag that it has read${isCoded && page.preset ? ', compressed by a preset' : ''}`
+    ? 'effect: a client cannot write with the ETag that it has read'
     : undefined;
 }
 

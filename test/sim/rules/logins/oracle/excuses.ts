@@ -23,6 +23,12 @@ export function isForEverybody(
     responseWith(name, request.headers[name]).stamp;
   const isFile =
     page.path.endsWith('.zip') && 'cookie' in request.headers && !responseWith('cookie', undefined).member;
+  const { 'x-forwarded-for': _, cookie = '', ...rest } = request.headers;
+  const unlisted = { ...rest, cookie: cookie.replace(/ajs_user_id=[^;,]*/, '') };
+  const isListed =
+    !source.whole.member &&
+    !representationOf(recording, page, { ...request, headers: unlisted }, endedAt).member;
+  const cause = isListed ? 'address or listed cookie' : isFile ? 'cookie for a file' : undefined;
   return (
     exceptions.excuse(1, {
       hasStatedLifetime: !says(headers, 'no-cache') && (statedSeconds(headers) ?? 0) + staleness > 0,
@@ -30,7 +36,7 @@ export function isForEverybody(
       hasFittingVary: varyOf(source).some((name) => name !== 'accept-encoding' && isChangedBy(name)),
     }) ||
     exceptions.excuse(4, { isWritten: (lifetime ?? authorize ?? key ?? stripCookies) !== undefined }) ||
-    exceptions.excuse(5, { preset: page.preset, cause: isFile ? 'cookie for a file' : undefined })
+    exceptions.excuse(5, { preset: page.preset, cause })
   );
 }
 
