@@ -9,7 +9,7 @@ export function refuseAmbiguousOptions(command: Command): void {
   for (const option of command.options) {
     const { flags, parseArg } = option;
     const placeholder = /<.*>/.exec(flags)?.[0];
-    if (!placeholder) continue;
+    if (!placeholder || option.variadic) continue;
     let first: string | undefined;
     option.argParser((text: string, previous: unknown) => {
       const ambiguity = isAmount(placeholder) && ambiguityOf(text);

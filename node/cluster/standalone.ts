@@ -11,9 +11,11 @@ import type { Gossip } from '../../protocol/core/ports/gossip.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 import type { Transfers } from '../../protocol/core/ports/transfers.ts';
+import { routesOf } from '../../protocol/sites/origins.ts';
 import type { Config, ConfigPath } from '../config/config.ts';
 import { DEFAULT_SITE_KEYS } from '../config/implied.ts';
-import { tcpListeners } from '../config/listeners.ts';
+import { printListener, tcpListeners } from '../config/listeners.ts';
+import { isLoopback } from '../config/units.ts';
 import { charterFromTable, siteSecret } from './charter-toml.ts';
 
 /** Cluster name in the genesis and the charter of a standalone PoP. */
@@ -65,12 +67,25 @@ export function standaloneCharter(config: Config, key: KeyObject): Charter {
     const charter = charterFromTable(table, CLUSTER, genesis, key, undefined, file && dirname(file));
     // Only encoding checks names, sizes and conflicts between sites.
     encodeCharter(charter, genesis, key);
+    checkHosts(config, charter);
     return { ...charter, version: 0, epochMs: config.epoch.length };
   } catch (error) {
     const { code, message } = coded(error);
     if (code === 'INTERNAL') throw error;
     throw new PresageError('CONFIG_INVALID', file ? `${file}: ${message}` : message, { file }, error);
   }
+}
+
+/** Throws if `origin` would get any Host from other machines, and the operator has not said so. Presets for mirrors replace it. */
+function checkHosts({ origin, hosts, domain, http }: Config, { sites }: Charter): void {
+  const outer = tcpListeners(http).find((listener) => !isLoopback(listener));
+  const site = sites.find(({ id }) => id === DEFAULT_SITE);
+  if (origin === undefined || !site || !outer || hosts || domain || routesOf(site)[0].originHost) return;
+  throw new PresageError(
+    'CONFIG_INVALID',
+    `origin = ${JSON.stringify(origin)}: clients of ${printListener(outer)} could name any virtual host of the origin, also an internal one. ` +
+      'Add --hosts NAME (or "*" to allow that), --domain NAME or --origin-host NAME',
+  );
 }
 
 /** Like `standaloneCharter`, for commands that only inspect the sites. Their secrets are random. */

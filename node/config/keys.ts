@@ -56,7 +56,7 @@ export const KEYS = {
   ),
   hosts: optional(
     KINDS.hosts,
-    'Host names for origin, or "*" for all. Beyond loopback, set this, domain or originHost, or a client could name any virtual host of the origin.',
+    'Host names for origin, or "*" for all; domain replaces them. Beyond loopback, set this, domain or originHost, or a client could name any virtual host of the origin.',
   ),
   originHost: optional(
     KINDS.host,

@@ -21,12 +21,6 @@ export const RED_SEEDS: readonly RedSeed[] = [
     cause:
       'A GET may be repeated, as after a refusal at the parent or without its cookies. A quota counts both.',
   },
-  {
-    world: 'logins',
-    seed: 2_000_006,
-    what: /^difference: a preset gives a member without a session what guests get$/,
-    cause: "The origin knows a member by an address, a key or a tracker's cookie, and says so in no header.",
-  },
 ];
 
 export const isListed = (world: RedSeed['world'], what: string): boolean =>

@@ -159,8 +159,10 @@ const unstorable = (why: Uncacheable, shows: Unstorable['shows']): Unstorable =>
 /** Whether the clients of a fill get the stored response in place of one with this status. */
 export function servesStale(context: EdgeContext, request: FillRequest, status: number): boolean {
   if (!isFailure(status)) return false;
+  const validity = request.stored?.validity(context.deps.index);
+  const isPurged = validity === 'stale' || validity === 'gone';
   // A 429 to a client's request may be meant for that client, so leave it to the stale policy below.
-  if (request.staleIfError && (status !== 429 || turnOf(request))) return true;
+  if (request.staleIfError && !isPurged && (status !== 429 || turnOf(request))) return true;
   return context.stalePolicy.allows(heldAfter(context, request, status), request.lines, status);
 }
 

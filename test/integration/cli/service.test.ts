@@ -46,7 +46,7 @@ const BOTH = ['http://:80', 'https://:443'];
 /** The flags of the commands in the manual. `join` stands for a token. */
 const COMMANDS: Record<string, Flags> = {
   readme: { origin: 'https://origin.example.net', 'origin-host': 'origin.example.net' },
-  install: { origin: 'https://origin.example.net', http: [':80'] },
+  install: { origin: 'https://origin.example.net', hosts: ['www.example.net'], http: [':80'] },
   trial: { origin: 'http://127.0.0.1:9000', preset: 'static', trial: 'on' },
   preset: { origin: 'http://127.0.0.1:9000', preset: 'static' },
   domain: {

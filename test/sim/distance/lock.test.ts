@@ -128,10 +128,11 @@ describe('A parent', () => {
     await cluster.finish(
       cluster.pop(FAR).request({ host: STALE_HOST, path, address: '192.0.2.1', headers: [] }),
     );
-    expect(cluster.origin.requests).toBe(isAsked ? 2 : 1);
+    // The origin has served the parent, so its refusal is final.
+    expect(cluster.origin).toMatchObject({ requests: 1, last: { pop: isAsked ? NEAR : FAR } });
   });
 
-  it.each([401, 403, 429, 451, 503])(
+  it.each([429, 503])(
     'that gets %i fails no client of its child, which skips and names it',
     async (status) => {
       cluster = await DistantCluster.start({ shield: 'home' });
@@ -154,12 +155,15 @@ describe('A parent', () => {
     expect(await cluster.get('/a/new~100', NEAR, FAR)).toMatchObject([{ isWhole: false }, { isWhole: true }]);
   });
 
-  it('that is refused fails no client of a child that has seen an outage', async () => {
+  it.each([401, 403, 451])('that has only ever got %i fails no client of its child', async (status) => {
     cluster = await DistantCluster.start({ shield: 'home' });
-    await cluster.warm('a');
-    cluster.running(FAR).edge.core.context.deps.fetchTimes.isFailing = () => true;
-    cluster.origin.faultOf = (pop) => (pop === FAR ? {} : { status: 403 });
-    for (const file of [1, 2, 3]) await waits(`/a/new-${file}~100`, [FAR]);
+    let refusals = 0;
+    cluster.origin.faultOf = (pop) => (pop !== FAR && ++refusals ? { status } : {});
+    for (let file = 0; file < 20; file++) {
+      await waits(`/a/new-${file}~100`, [FAR]);
+      if (refusals > 0) cluster.running(FAR).edge.core.context.deps.fetchTimes.isFailing = () => true;
+    }
+    expect(refusals).toBeGreaterThan(1);
   });
 
   it('does not double the load of an origin that fails all PoPs', async () => {

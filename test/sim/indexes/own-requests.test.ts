@@ -273,7 +273,8 @@ describe("The manual's table of own requests", () => {
   async function isSent(name: string, toml = ''): Promise<boolean> {
     // A parent that keeps the file would revalidate it with the client's own request.
     const shield = name === 'removed file' ? 'off' : 'home';
-    const written = readSite({ id: 'a', hosts: [HOST], origin: 'http://o', shield, ...parse(toml) });
+    const kept = name === 'lazy script' && { keepRemoved: '1d' };
+    const written = readSite({ id: 'a', hosts: [HOST], origin: 'http://o', shield, ...kept, ...parse(toml) });
     const { id: _id, origin: _origin, secret: _secret, accessKeys: _keys, ...site } = written;
     await start(2, { prefetch: undefined, ...site }, undefined, Number(name === 'audit'));
     await CAUSES[name]!();

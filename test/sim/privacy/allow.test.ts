@@ -295,6 +295,7 @@ beforeAll(async () => {
     allow: ALLOWED.map((pop) => `pop-${pop}`),
     watch: [FEED],
     watchInterval: 10_000,
+    rules: [{ name: 'scripts', path: ['*.js'], keepRemoved: '1d' }],
     certificate: 'auto' as const,
   };
   cluster = await DistantCluster.start(settings, 'on', {
@@ -316,7 +317,7 @@ beforeAll(async () => {
   for (const pop of [NEAR, FAR]) await build(cluster, pop, JOB);
   await burst();
   // Such a file outlives its removal, so peers ask for it.
-  cluster.origin.cacheControl = 'max-age=3600, immutable';
+  cluster.origin.cacheControl = 'max-age=3600';
   await cluster.get(SCRIPT, FAR);
   cluster.origin.admits = () => false;
   await cluster.get(`/${SECRET}/gone~1000.0123abcd.js`, FAR);

@@ -36,7 +36,6 @@ it.each([
 it.each([
   [{}, undefined],
   [{ preset: 'static' }, undefined],
-  [{ preset: 'maven', trial: 'on' }, undefined],
   [{ http: ['127.0.0.1:80', '192.0.2.1:80'] }, undefined],
   [{ http: ['127.0.0.1:80', '[::1]:80', 'unix:/a'] }, ['*']],
   [{ hosts: ['a.test', 'b.test'] }, ['a.test', 'b.test']],
@@ -44,8 +43,9 @@ it.each([
   [{ 'origin-host': 'origin.test' }, ['*']],
   [{ preset: 'maven' }, ['*']],
 ])('with %j, lets clients beyond loopback name the hosts %j', (more, hosts) => {
-  const load = () => loadConfig({ flags: { origin: flags.origin, http: ':80', ...more }, cwd: '/' });
-  if (hosts) expect(previewCharter(load()).sites).toMatchObject([{ hosts }]);
+  const load = () =>
+    previewCharter(loadConfig({ flags: { origin: flags.origin, http: ':80', ...more }, cwd: '/' }));
+  if (hosts) expect(load().sites).toMatchObject([{ hosts }]);
   else expect(load).toThrow('Add --hosts NAME');
 });
 

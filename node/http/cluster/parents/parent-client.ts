@@ -53,7 +53,7 @@ interface Asking extends ParentRequest {
   /** Whether this PoP's own way to the origin fails. The request then waits for a parent that is full, and takes any version. */
   readonly needsParent: boolean;
   /** Whether the request should go directly after a parent has got this status. */
-  doubts(pop: PopId, status: number): boolean;
+  doubts(pop: PopId, status: number, isBackground: boolean): boolean;
 }
 
 type Answer = Omit<FromParent, 'sources'>;
@@ -129,7 +129,7 @@ export class ParentClient {
         // Go direct after a doubtful status. Background requests do so only after a denial, to obey the origin's pause.
         // The same holds while this PoP's own way fails, because the parent's status is better than a 502.
         const isEager = !request.isBackground && !request.needsParent;
-        const isDoubted = (isEager || isDenial(status)) && request.doubts(pop, status);
+        const isDoubted = (isEager || isDenial(status)) && request.doubts(pop, status, request.isBackground);
         if (!isDoubted && (request.needsParent || !hasOtherVersion(answer, request))) return answer;
         body.destroy();
         sources.length = earlier;
@@ -157,7 +157,7 @@ export class ParentClient {
         if (
           !request.isBackground &&
           (isDirect || error.code === 'ORIGIN_TIMEOUT') &&
-          (request.doubts(pop, 504) || isDirect)
+          (request.doubts(pop, 504, false) || isDirect)
         )
           return undefined;
         const isUseless = error.data.discarded ? request.stripped : request.isBackground;

@@ -6,7 +6,7 @@ import { type Problem, problem } from '../../../../protocol/core/problems.ts';
 import { ORIGIN_TIMES_MAX } from '../../../../protocol/replication/parent-messages.ts';
 import type { RouteId } from '../../../../protocol/sites/routes.ts';
 
-// A parent's failure is not the origin's answer. If the origin's allow list lacks one PoP, or its rate limit has caught
+// A parent's failure need not be the origin's answer. If the origin's allow list lacks one PoP, or its rate limit has caught
 // one, the children of that PoP would fail too. So a child asks directly, once. If that keeps succeeding, it skips the parent.
 
 /** Direct successes in a row after which a parent is skipped, and for how long, real ms. */

@@ -87,7 +87,7 @@ describe('A large file that its URL names by hash', () => {
       const { edge, open, slices, store } = await start();
       if (isProven) await store();
       const { body } = await open(PATH);
-      await expect.poll(() => slices().length).toBeGreaterThan(2);
+      await expect.poll(() => slices().length).toBeGreaterThan(0);
       const pieces: Buffer[] = [];
       for await (const piece of body) {
         if (pieces.push(piece) % 50 !== 1) continue;

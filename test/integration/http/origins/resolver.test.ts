@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import type { LookupAddress } from 'node:dns';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
@@ -109,6 +110,6 @@ it('A connection gets its time also if the process stands still meanwhile', asyn
   await once(server, 'listening');
   const url = `http://localhost:${(server.address() as AddressInfo).port}`;
   const dialed = new OriginDialer({ url }, 1_500, systemIo).dial('http/1.1');
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_600);
+  execFileSync('sleep', ['1.6']);
   expect((await dialed).destroy().destroyed).toBe(true);
 });

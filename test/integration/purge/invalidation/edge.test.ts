@@ -120,7 +120,7 @@ describe('A purge during an origin request', () => {
     },
   );
 
-  it('discards the response if a purge by surrogate key precedes its headers', async () => {
+  it('gives the response only to earlier clients if a purge by surrogate key precedes its headers', async () => {
     let asked = 0;
     const held: (() => void)[] = [];
     const handler: Handler = (_request, response) => {
@@ -139,7 +139,7 @@ describe('A purge during an origin request', () => {
       await pop.purge(tag('news'), { soft: true });
       const second = get('/page');
       held[0]?.();
-      expect([await first, await second]).toEqual(['version 2', 'version 2']);
+      expect([await first, await second]).toEqual(['version 1', 'version 2']);
       expect(asked).toBe(2);
     });
   });
@@ -163,7 +163,7 @@ describe('A purge during an origin request', () => {
         await until('the origin was asked', () => failing.length === 1);
         if (purge) await pop.purge(url('a.example/page'));
         failing[0]?.();
-        expect(await second).toBe(purge ? 'whole 2' : 'whole 1');
+        expect(await second).toBe(purge ? 'failed' : 'whole 1');
       });
     }
   });

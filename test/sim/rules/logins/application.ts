@@ -97,15 +97,16 @@ export class Application {
   }
 
   reply(request: Request, sender: number | undefined, at: number): Reply {
-    if (request.target.startsWith(PICTURES)) return this.#picture(request.target, sender);
+    const isRefused = sender !== undefined && sender === this.#recording.plot.refusedPop;
+    if (request.target.startsWith(PICTURES))
+      return isRefused ? emptyReply(403) : this.#picture(request.target, sender);
     const recording = this.#recording;
     const { plot, arrivals } = recording;
     const page = plot.pages.find(({ path }) => `${pathOf(request.target)}/`.startsWith(`${path}/`));
     if (!page) return emptyReply(404);
     const id = arrivals.length;
     const whole = representationOf(recording, page, request, at);
-    const fault =
-      sender !== undefined && sender === plot.refusedPop ? 'refused' : this.#faultOf(page, request, at);
+    const fault = isRefused ? 'refused' : this.#faultOf(page, request, at);
     const error =
       fault === 'refused'
         ? DENIALS[plot.seed % DENIALS.length]
