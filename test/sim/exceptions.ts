@@ -11,7 +11,11 @@
 
 /** The reasons of an origin for another response that a preset may overrule. */
 export type Overruled =
-  'deny list' | 'address or listed cookie' | 'cookie for a file' | 'signed picture with a long name';
+  | 'deny list'
+  | 'address or listed cookie'
+  | 'token in a path'
+  | 'cookie for a file'
+  | 'signed picture with a long name';
 
 /** What an oracle must state to use a row. Times are ms. */
 interface Facts {
@@ -79,14 +83,14 @@ const ROWS: { readonly [R in Row]: { readonly name: string; covers(facts: Facts[
   4: { name: 'rule of the operator', covers: ({ isWritten }) => isWritten },
   /**
    * A preset's hit is what the origin gives a stranger. It also goes to clients whom the origin would treat otherwise for their
-   * address, or for a cookie that the preset lists. Under
+   * address, or for a cookie that the preset lists. A token in a path can pass for a name. Under
    * `static` and `wordpress`, files do not depend on cookies, a picture with a long name is fingerprinted and not signed, and
    * `keepRemoved` keeps such a file that was public. Allow lists, signed downloads and plugins are no exceptions.
    */
   5: {
     name: 'assumption of a preset',
     covers: ({ preset, cause }) =>
-      cause === 'deny list' || cause === 'address or listed cookie'
+      cause === 'deny list' || cause === 'address or listed cookie' || cause === 'token in a path'
         ? preset !== undefined
         : cause !== undefined && (preset === 'static' || preset === 'wordpress'),
   },

@@ -98,7 +98,15 @@ function whyNotOwn(one: Case, sources: readonly Arrival[]): string | undefined {
     isSigned(request) && isGuessed(source) && direct.every(({ member }) => !member);
   const wasOwn = (source: Arrival) =>
     !isLink(source) && shows(one, representationOf(recording, page, request, source.at));
-  if (sources.some(wasOwn) || sources.some((source) => isForEverybody(one, source))) return undefined;
+  const isInPath = (source: Arrival) =>
+    isLink(source) &&
+    shows(one, representationOf(recording, page, request, source.at)) &&
+    one.exceptions.excuse(5, {
+      preset: page.preset,
+      cause: request.target.includes('?') ? undefined : 'token in a path',
+    });
+  if (sources.some(wasOwn) || sources.some(isInPath) || sources.some((source) => isForEverybody(one, source)))
+    return undefined;
   return (
     asGuest(one, sources) ??
     `difference: a client gets a ${received?.status} that the origin would not give it`
