@@ -1,4 +1,5 @@
 import { fchmodSync, fstatSync } from 'node:fs';
+import { PresageError } from '../../protocol/core/errors.ts';
 
 /** The parts of `process` that commands use. Tests substitute their own. */
 export interface CommandIo {
@@ -19,7 +20,15 @@ export const processIo = (): CommandIo => ({
 
 /** Call it before a command makes a secret. If a shell has redirected the output to a file, other users could read that. */
 export function keepOutputPrivate({ stdout: { fd } }: CommandIo): void {
-  if (fd !== undefined && fstatSync(fd).isFile()) fchmodSync(fd, 0o600);
+  const output = fd === undefined ? undefined : fstatSync(fd);
+  if (fd === undefined || !output?.isFile() || (output.mode & 0o077) === 0) return;
+  try {
+    fchmodSync(fd, 0o600);
+  } catch (error) {
+    const remedy = 'Delete that file, run `umask 077`, and repeat the command.';
+    const message = 'the output has a secret, and goes to a file of another user that others can read';
+    throw new PresageError('CONFIG_INVALID', message, { remedy }, error);
+  }
 }
 
 export type TableCell = string | number | boolean | null | undefined;

@@ -39,10 +39,6 @@ const hasTokenOrTime = (target: string): boolean =>
 export const mayExpire = (url: string): boolean =>
   hasTokenOrTime(url.slice(url.indexOf('/')).replace(BUILD_MARK, ''));
 
-/** Like `mayExpire`, for the folders of `host/path?query`. The names of packages have hashes and times of their own. */
-export const hasTokenInFolder = (url: string): boolean =>
-  hasTokenOrTime(/\/[^?]*\//.exec(url.split('?')[0]!)?.[0] ?? '');
-
 /** The presets for web servers. The paths of packages and streams are full of hashes and times that grant nothing. */
 const FOR_WEBSITES = ['static', 'wordpress'];
 /** A query that only makes browsers fetch a file again. */
@@ -55,7 +51,7 @@ const PARAMETERS: Readonly<Record<string, string>> = {
   wordpress: [
     'p page_id attachment_id page paged cpage m year monthnum day author cat category_name tag post_type name pagename',
     'feed embed amp lang replytocom order orderby query-* sitemap sitemap-* w h resize fit ssl',
-    'product_cat product_tag product-page min_price max_price rating_filter filter_* query_type_* attribute_*',
+    '_ product product_cat product_tag product-page min_price max_price rating_filter filter_* query_type_* attribute_*',
   ].join(' '),
   hls: '_HLS_*',
   vod: '_HLS_*',
@@ -67,7 +63,7 @@ const PARAMETERS: Readonly<Record<string, string>> = {
 const knownParameterOf = memoized(
   (preset) =>
     new RegExp(
-      `^(?:${`v ver version rev utm_* ${PARAMETERS[preset] ?? ''}`.replaceAll(' ', '|').replaceAll('*', '[^=]*')})(?:=|$)`,
+      `^(?:${`v ver version rev utm_* gad_* ${PARAMETERS[preset] ?? ''}`.replaceAll(' ', '|').replaceAll('*', '[^=]*')})(?:=|$)`,
     ),
 );
 /** The name of an article, such as `rtx-4090-24gb-gddr6x-oc`. Unlike hex, it has a later letter, and unlike base64, no capital. */
@@ -83,7 +79,9 @@ export function mayBeLink(key: string, preset: string, now = Number.POSITIVE_INF
   const isPart = isCode || hasFileTrait(name, 'image');
   const isKnown = (parameter: string) => knownParameterOf(preset).test(parameter);
   const isPlainQuery = () => query.slice(1).split(/[&;]/).every(isKnown) && !hasTokenOrTime(query);
-  if (query !== '' && !(isPart && VERSION_QUERY.test(query)) && !isPlainQuery()) return true;
+  // Builds put `id` only after the names of code. That of a picture may be all that opens it.
+  const isVersion = isPart && VERSION_QUERY.test(query) && (isCode || !query.startsWith('?id='));
+  if (query.length > 1 && !isVersion && !isPlainQuery()) return true;
   const [time = '0'] = UNIX_TIME.exec(folders) ?? [];
   if (1000 * Number(time.slice(0, 10)) > now) return true;
   if (isCode || !FOR_WEBSITES.includes(preset)) return false;

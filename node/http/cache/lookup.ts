@@ -52,6 +52,9 @@ function isPreferred(stored: StoredResponse, other: StoredResponse): boolean {
     (stored.bodyId !== other.bodyId || stored.clearance !== other.clearance)
   )
     return stored.isParticular;
+  // No outsider can confirm a particular one, so each further client would revalidate it.
+  const [particular, common] = stored.isParticular ? [stored, other] : [other, stored];
+  if (particular.isParticular && particular.cachedFor && !common.isParticular) return stored === common;
   return stored.replica.receivedAt > other.replica.receivedAt;
 }
 

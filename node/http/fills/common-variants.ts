@@ -20,14 +20,14 @@ import { backgroundRequest, detached, fieldsSelecting } from './requests.ts';
 // client sends the same value, a second one never comes. The common variant is then fetched after the first response,
 // and is *cleared* for that value: peers can have it, but requests with another value still miss.
 //
-// - If only a preset gives the common variant its lifetime, it serves a header only after two values have got its body.
+// - If only a preset gives the common variant its lifetime, it serves a value that has got its body, and all after two.
 // - The shared response always comes from a request without the unknown headers.
 // - It is stored only if it has the body that the clients got. An equal ETag proves nothing: an API key may change the
 //   bytes and keep it. So a range, which has no body to compare, starts no attempt.
 // - A failed attempt is remembered for that body, and `constant-headers.ts` backs off for headers that keep mattering.
 
 const TRIED_MAX = 16_384;
-/** Sets of names that one response remembers. Clients choose them. */
+/** Sets of names or values that one response remembers. Clients choose them. */
 const IGNORED_MAX = 8;
 /** Shortest lifetime for which other PoPs may save more requests than the one that clears a constant header, ms. */
 const LIFETIME_MIN_MS = 30_000;
@@ -81,8 +81,10 @@ export class CommonVariants {
     if (known || evidence.length >= 2) {
       const common = known?.replica ?? (await this.#fetch(request, model, fields, undefined));
       const shared = common && this.#context.stored(common, site);
-      if (shared && isIgnored && (shared.ignored?.size ?? 0) < IGNORED_MAX)
-        shared.ignored = new Set(shared.ignored).add(names);
+      if (shared && (shared.ignored?.size ?? 0) < IGNORED_MAX)
+        shared.ignored = new Set(shared.ignored).add(
+          isIgnored ? names : unkeyedPartOf(request.lines, stored),
+        );
       return;
     }
     const isCleared = equal.some(

@@ -12,7 +12,7 @@ import type { EdgeContext } from '../cache/context.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
 import { forwarded } from '../proxy/origin-request.ts';
 import { hasUnkeyedCookies } from '../semantics/cache-policy.ts';
-import { PRODUCT } from '../semantics/client-headers.ts';
+import { BROWSER, PRODUCT } from '../semantics/client-headers.ts';
 import { type Fields, linesOf, withoutFields } from '../semantics/fields.ts';
 import { type LoopNames, loopField } from '../semantics/loops.ts';
 import { ADDRESS_FIELD, CREDENTIALS } from '../semantics/request-fields.ts';
@@ -233,7 +233,7 @@ export function backgroundRequest(
   const isOutsider = presetOf(site, effectiveRules.settings) !== undefined;
   const address = clientAddress === true && (isOutsider || !isNamed) && ownAddressOf(site);
   const own = new Map(selecting);
-  if (isOutsider) own.delete('user-agent');
+  if (isOutsider) own.set('user-agent', own.get('user-agent')?.startsWith(BROWSER) ? BROWSER : '');
   if (isOutsider && own.has('referer')) own.set('referer', `${own.get(SCHEME_FIELD) ?? 'http'}://${host}/`);
   own.set('user-agent', `${own.get('user-agent') ?? ''} ${PRODUCT}`.trimStart());
   if (!isAwaited) own.set('sec-purpose', 'prefetch');

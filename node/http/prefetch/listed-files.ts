@@ -19,7 +19,9 @@ import { isShareable } from '../../../protocol/replication/messages.ts';
 import { algorithmOf } from '../../../protocol/replication/preload/preload.ts';
 import { failure, type PreloadFailure } from '../../../protocol/replication/preload/progress.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
+import { presetOf } from '../../../protocol/sites/folders.ts';
 import { needsClient } from '../../../protocol/sites/origins.ts';
+import { mayBeLink } from '../../../protocol/sites/url-tokens.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Lookup, Selected } from '../cache/lookup.ts';
@@ -268,7 +270,7 @@ export class ListedFiles {
       status,
       size: length,
       headers: response.headers,
-      failure: why ? failureOf(status, why) : this.missedBy(file, response.headers),
+      failure: why ? this.#refusalOf(file, status, why) : this.missedBy(file, response.headers),
     };
   }
 
@@ -346,13 +348,24 @@ export class ListedFiles {
     };
   }
 
-  /** Like `failureOf`, and names the remedy if the origin may have turned away the address in the request. */
+  /** Like `failureOf`, and names the remedy if a preset or the outsider in the request may be the cause. */
   #refusalOf(file: FileOfSite, status: number, why: Uncacheable): PreloadFailure {
     const plain = failureOf(status, why);
-    const address = firstOf(this.#requestFor(file).headers, ADDRESS_FIELD);
-    if (address === undefined || !isRefusal(status) || isDistress(status)) return plain;
-    const remedy = 'if only some networks may get the file there, but all clients here, set `ownAddress`';
-    return failure(plain.reason, `${plain.detail} for the client ${address}; ${remedy}`);
+    const { resolved, headers } = this.#requestFor(file);
+    const preset = presetOf(file.site, resolved.effectiveRules.settings);
+    if (preset === undefined) return plain;
+    if (why === 'freshness' && mayBeLink(file.key, preset))
+      return failure(
+        plain.reason,
+        'its URL may be a link that ends; if it is not, give its path a `lifetime`',
+      );
+    if (!isRefusal(status) || isDistress(status)) return plain;
+    const [agent, address = 'this PoP'] = ['user-agent', ADDRESS_FIELD].map((name) => firstOf(headers, name));
+    const remedy = 'if all clients may have the file, let the origin admit that, or set `ownAddress`';
+    return failure(
+      plain.reason,
+      `${plain.detail} for the User-Agent "${agent ?? ''}" at ${address}; ${remedy}`,
+    );
   }
 
   #fillFor(

@@ -29,11 +29,9 @@ export interface CachedFor {
   readonly lagMs: number;
 }
 
-/** Returns all by which an origin may tell an insider without credentials, or `undefined` if it gets no address. */
-export function identityOf(lines: RequestLines): string | undefined {
-  const [address] = lines(ADDRESS_FIELD);
-  return address === undefined ? undefined : `${address} ${lines('user-agent').join()}`;
-}
+/** Returns all by which an origin may tell an insider without credentials. */
+export const identityOf = (lines: RequestLines): string =>
+  `${lines(ADDRESS_FIELD).join()} ${lines('user-agent').join()}`;
 
 const hashOf = (lines: RequestLines, key16: string): string =>
   createHmac('sha256', lines(FACTS.secret).join())
@@ -59,10 +57,11 @@ export function cachedForOf(headers: Fields): CachedFor | undefined {
 export function lagFor(cachedFor: CachedFor | undefined, lines: RequestLines, key16: string): number {
   if (!cachedFor) return 0;
   const [address] = lines(ADDRESS_FIELD);
-  // The origin gets no address of this client either, so it could not tell that from the first one.
-  if (address === undefined) return 0;
   const { client, lagMs } = cachedFor;
-  const isSame = client === undefined ? isLocalhost(senderAddress(address)) : client === hashOf(lines, key16);
+  const isSame =
+    client === undefined
+      ? address !== undefined && isLocalhost(senderAddress(address))
+      : client === hashOf(lines, key16);
   return isSame ? 0 : lagMs;
 }
 

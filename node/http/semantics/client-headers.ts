@@ -5,6 +5,9 @@ import type { RequestLines } from './vary.ts';
 /** Last word in the User-Agent of a request that no client has sent, so that an ordinary access log shows it. */
 export const PRODUCT = 'Presage';
 
+/** The start of the User-Agent of every browser. Origins treat programs without it otherwise, and no allow list can rely on it. */
+export const BROWSER = 'Mozilla/5.0';
+
 /** The headers of a client that Presage repeats in background requests. Accept-Encoding follows from the variant. */
 const REPEATED = ['accept', 'accept-charset', 'accept-language', 'origin', 'referer', 'user-agent'];
 const OWN_SUFFIX = new RegExp(`(?:^| )${PRODUCT}$`);

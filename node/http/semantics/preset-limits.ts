@@ -1,7 +1,7 @@
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { fileKeyOf } from '../../../protocol/core/slices.ts';
-import { hasTokenInFolder, mayBeLink } from '../../../protocol/sites/url-tokens.ts';
+import { mayBeLink } from '../../../protocol/sites/url-tokens.ts';
 import { cacheControlOf } from './cache-control.ts';
 import { parseDate } from './date.ts';
 import { firstOf } from './fields.ts';
@@ -66,8 +66,7 @@ export function withinPresetLimits<Rule extends Overruling>(
   const isLink = mayBeLink(key, preset.name, now);
   if (ruledMs === undefined || stated || !preset.lifetime(status)) {
     // The origin's lifetime may be that of the link, which an outage must not open again.
-    const mayEnd = preset.staleIfError && stated !== undefined && (isLink || hasTokenInFolder(key));
-    return mayEnd ? { ...rule, staleIfError } : rule;
+    return isLink && stated !== undefined ? { ...rule, staleIfError } : rule;
   }
   if (isLink) {
     // The lifetime 0 would let a response be stored whose own headers keep it out.

@@ -102,6 +102,17 @@ describe('A preset in front of an allow list', () => {
     }
   });
 
+  it('knows an insider by its User-Agent also if the origin gets no address', async () => {
+    const { get } = await serve(
+      { body: 'a', admitted: ['user-agent', 'Corp/1'] },
+      { preset: 'static', clientAddress: false },
+    );
+    for (const agent of ['Corp/1', 'Mozilla/5.0 (X11)', 'Corp/1', 'curl/8'])
+      expect((await get(OFFICE, '/a.zip', { 'user-agent': agent })).status).toBe(
+        agent === 'Corp/1' ? 200 : 403,
+      );
+  });
+
   it('pauses confirmations ahead after a refusal', async () => {
     const { get, asked } = await serve({ body: 'a', allowed: [OFFICE] });
     await get(OFFICE, '/1.js');
@@ -162,6 +173,16 @@ describe('A preset in front of an allow list', () => {
 });
 
 describe('A preset in front of a public origin', () => {
+  it('confirms the file of a browser as a browser', async () => {
+    const { get, origin } = await serve({ body: 'a', admitted: ['user-agent', 'Mozilla'] });
+    for (const address of [OFFICE, ...crowd])
+      await get(address, '/a.zip', { 'user-agent': 'Mozilla/5.0 (X11) Corp/1' });
+    expect(origin.seen.map(({ headers }) => headers['user-agent'])).toEqual([
+      'Mozilla/5.0 (X11) Corp/1',
+      'Mozilla/5.0 Presage',
+    ]);
+  });
+
   it('confirms a part of a page before its second visitor', async () => {
     const { get, asked } = await serve({ body: 'a' });
     await get(OFFICE, '/a.js');
@@ -218,6 +239,13 @@ describe('A preset in front of a public origin', () => {
 });
 
 describe('A preset and unknown headers', () => {
+  it('shares with all clients of a constant header once that has brought the same body', async () => {
+    const { get, asked } = await serve({ body: 'a' });
+    for (const address of [OFFICE, STRANGER]) await get(address);
+    for (const address of crowd) await get(address, '/a.zip', { 'x-requested-with': 'XMLHttpRequest' });
+    expect(asked().length).toBeLessThan(5);
+  });
+
   it('gives a client with an API key its own response', async () => {
     const { get, origin } = await serve({ body: '' });
     origin.handler = ({ headers }, response) => void response.end(headers['x-key'] ?? 'guest');
@@ -255,6 +283,11 @@ describe('A preset and links', () => {
     ['static', '/contract.pdf?c=a8Kq', 410],
     ['static', '/contract.pdf?v=2&id=house', 410],
     ['static', '/photo.jpg?share=a8Kq', 410],
+    ['static', '/photo.jpg?id=a8Kq', 410],
+    ['static', '/app.js?id=a8Kq', 200],
+    ['static', '/font.eot?', 200],
+    ['wordpress', '/wp-content/uploads/clip.mp4?_=1', 200],
+    ['wordpress', '/?product=hoodie&gad_source=1', 200],
     ['wordpress', '/?p=12&code=a8Kq', 410],
     ['huggingface', `${MODEL}?Expires=${soon}&Signature=${TOKEN}&Key-Pair-Id=1`, 410],
     ['huggingface', `${MODEL}?c=a8Kq`, 410],
@@ -282,7 +315,7 @@ describe('A preset and links', () => {
   it.each([
     [`/a/1/a-1.jar?token=${TOKEN}`, 503],
     ['/a/1/a-1.jar?c=a8Kq', 503],
-    [`/${TOKEN}/a/1/a-1.jar`, 503],
+    ['/org/log4j-slf4j2-impl/2.20.0/a.jar', 200],
     ['/a/1/a-1.jar', 200],
   ])('maven answers %s with %d in an outage, after the lifetime of the origin', async (path, status) => {
     const file = { body: 'a', headers: { 'cache-control': 'max-age=1' } };
