@@ -15,11 +15,9 @@ export interface RedSeed {
 export const RED_SEEDS: readonly RedSeed[] = [
   {
     world: 'logins',
-    seed: 4,
-    basic: true,
+    seed: 9_300_032,
     what: /^effect: a client gets \d+ for \w+ that it has not caused, (after a parent|at a URL that can be stored)$/,
-    cause:
-      'A GET may be repeated, as after a refusal at the parent or without its cookies. A quota counts both.',
+    cause: 'A GET may be repeated, as after a 429 at the parent or without its cookies. A quota counts both.',
   },
 ];
 

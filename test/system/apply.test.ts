@@ -61,17 +61,16 @@ describe('presage apply', () => {
     await presage(directory, 'keys', 'delegate', 'spare', ...operator);
     for (const file of ['operator.key', 'cluster.pem'])
       cpSync(join(directory, file), join(directory, 'backup', file));
-    const revoke = (name: string, ...options: string[]) =>
+    const revoke = (name: string, from = directory) =>
       presage(
         directory,
         'keys',
         'revoke',
         join(directory, `charter-keys/${name}.pem`),
-        ...operator,
-        ...options,
+        ...operator.with(1, from),
       );
     await revoke('spare');
-    expect(await revoke('ci', '--dir', join(directory, 'backup'))).toEqual(
+    expect(await revoke('ci', join(directory, 'backup'))).toEqual(
       saying(0, 'version 3, 3 revoked\nDelivered to pop0, pop1'),
     );
     expect(await apply(site(origin.url), ...ci)).toMatchObject({ code: 1 });

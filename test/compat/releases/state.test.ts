@@ -98,6 +98,9 @@ describe.each(RELEASES)('What %s stored', (release) => {
       for (const request of state.pops[name].stored) {
         // These are fetched again: an old slice may be a member's, and an old variant has its cookie in clear.
         const isTainted = request.url.endsWith('/sliced') || request.headers?.cookie?.includes('lang=');
+        // A preset may have opened this one to strangers, so the origin confirms it once.
+        if (request.url.startsWith('http://preset.'))
+          expect.soft((await versionAt(name, request)).version, request.url).toBe(1);
         expect
           .soft(await versionAt(name, request), request.url)
           .toMatchObject({ version: 1, ...(!isTainted && { hit: true }) });
