@@ -37,14 +37,14 @@ async function start(files: Record<string, ServedFile>, site: string) {
 }
 
 describe('PoPs that return without the one that has purged', () => {
-  it('revalidate each earlier response once, and join no earlier slice with new bytes', async () => {
+  it('fetch each earlier response again, and join no earlier slice with new bytes', async () => {
     const files = {
       '/purged': { body: 'old', headers },
       '/kept': { body: 'kept', headers },
       '/whole.bin': { body: Buffer.alloc(9 * MIB, 'w'), headers },
       '/part.bin': { body: Buffer.alloc(20 * MIB, 'a'), headers },
     };
-    const { cluster, pop, get, isHit, asked } = await start(files, 'warm = false\nshield = "off"');
+    const { cluster, pop, get, isHit } = await start(files, 'warm = false\nshield = "off"');
     for (const index of [0, 1]) {
       for (const path of ['/purged', '/kept', '/whole.bin']) await until('stored', () => isHit(index, path));
       await get(index, '/part.bin', { range: `bytes=0-${2 * MIB - 1}` });
@@ -52,10 +52,12 @@ describe('PoPs that return without the one that has purged', () => {
     await Promise.all([pop(0).stop(), pop(1).stop()]);
     files['/purged'].body = 'newer';
     files['/part.bin'].body = Buffer.alloc(20 * MIB, 'b');
-    for (const path of ['/purged', '/part.bin']) await pop(2).rpc('purge', { url: `http://www.test${path}` });
+    // Both large files keep their ETag.
+    files['/whole.bin'].body = Buffer.alloc(9 * MIB, 'x');
+    for (const path of ['/purged', '/part.bin', '/whole.bin'])
+      await pop(2).rpc('purge', { url: `http://www.test${path}` });
     await pop(2).stop();
 
-    const before = asked('/whole.bin').length;
     for (const running of [[0], [0, 1]]) {
       const index = running.at(-1)!;
       await cluster.restart(index);
@@ -63,13 +65,11 @@ describe('PoPs that return without the one that has purged', () => {
       for (const _ of [1, 2, 3]) expect((await get(index, '/purged')).text).toBe('newer');
       for (const _ of [1, 2])
         expect((await get(index, '/part.bin')).text).toBe(String(files['/part.bin'].body));
-      for (const path of ['/kept', '/whole.bin']) {
-        expect((await get(index, path)).status).toBe(200);
-        expect(await isHit(index, path)).toBe(true);
+      for (const path of ['/kept', '/whole.bin'] as const) {
+        expect((await get(index, path)).text === String(files[path].body), path).toBe(true);
+        await until('it is a hit again', () => isHit(index, path));
       }
     }
-    const since = asked('/whole.bin').slice(before);
-    expect(since.map(({ headers }) => 'if-none-match' in headers)).toEqual([true, true]);
   });
 
   it('keep their hits if a peer has run throughout', async () => {
