@@ -106,9 +106,9 @@ describe('A standalone PoP keeps its responses, purges and certificate', () => {
     const toml = readFileSync(join(directory, 'operator/charter.toml'), 'utf8');
     writeFileSync(join(directory, 'old.toml'), toml.replace(', "b"', ''));
     expect((await presage('apply old.toml --dry-run')).said).toContain('`regions` lacks b');
-    // A member that starts alone cannot know whether it has missed a purge.
+    // A member that starts alone cannot know whether it has missed a write that has kept the ETag.
     await Promise.all([first.stop('SIGKILL'), second.stop('SIGKILL')]);
-    expect((await outcomesAt(await start('a', flags))).slice(0, 3)).toEqual(['miss', '304', '304']);
+    expect((await outcomesAt(await start('a', flags))).slice(0, 3)).toEqual(['miss', 'miss', 'miss']);
     expect((await invite(' --replace')).said).toContain('The cluster decides');
     expect((await presage('apply operator/charter.toml')).said).toContain('Unchanged');
     expect(pebble.issued()).toBe(1);
@@ -127,10 +127,10 @@ describe('A standalone PoP keeps its responses, purges and certificate', () => {
     await presage(`keys invite a b --bootstrap 127.0.0.1:${peerPort}`);
     await first.stop();
     const member = await joinAs('a', flags);
-    expect(await outcomesAt(member), member.log()).toEqual(['304', '304', '304', 'miss', 'miss']);
     await startSecond();
+    expect(await outcomesAt(member), member.log()).toEqual(['miss', 'hit', 'hit', 'miss', 'miss']);
     await member.stop();
-    expect(await outcomesAt(await joinAs('a', flags))).toEqual(['miss', 'hit', 'hit', 'hit', 'hit']);
+    expect(await outcomesAt(await joinAs('a', flags))).toEqual(['hit', 'hit', 'hit', 'hit', 'hit']);
     expect(pebble.issued()).toBe(1);
   });
 });
