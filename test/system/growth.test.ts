@@ -130,7 +130,12 @@ describe('A standalone PoP keeps its responses, purges and certificate', () => {
     await startSecond();
     expect(await outcomesAt(member), member.log()).toEqual(['miss', 'hit', 'hit', 'miss', 'miss']);
     await member.stop();
-    expect(await outcomesAt(await joinAs('a', flags))).toEqual(['hit', 'hit', 'hit', 'hit', 'hit']);
+    const restarted = await joinAs('a', flags);
+    await until('it knows all purges', async () => {
+      const { replicas } = await restarted.rpc<{ replicas: { standing: string }[] }>('replicas');
+      return replicas.length > 0 && replicas.every(({ standing }) => standing === 'valid');
+    });
+    expect(await outcomesAt(restarted)).toEqual(['hit', 'hit', 'hit', 'hit', 'hit']);
     expect(pebble.issued()).toBe(1);
   });
 });
