@@ -19,6 +19,14 @@ export const RED_SEEDS: readonly RedSeed[] = [
     what: /^effect: a client gets \d+ for \w+ that it has not caused, (after a parent|at a URL that can be stored)$/,
     cause: 'A GET may be repeated, as after a 429 at the parent or without its cookies. A quota counts both.',
   },
+  {
+    world: 'logins',
+    seed: 310_193,
+    basic: true,
+    what: /^effect: a request for the rest of a body renews a session too late for its client$/,
+    cause:
+      'If the origin fails or refuses guests, a shared body is continued with the session of its reader.',
+  },
 ];
 
 export const isListed = (world: RedSeed['world'], what: string): boolean =>

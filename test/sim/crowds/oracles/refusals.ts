@@ -62,12 +62,7 @@ function mayBeCut(evidence: Evidence, exchange: Exchange): boolean {
     evidence
       .during(exchange, ['purge', 'write'])
       .some(({ path, action }) => path === exchange.path && !(action.type === 'purge' && action.isSoft));
-  // The source of shared bytes is a request without the session, and the origin has begun to refuse that.
-  const isSourceRefused = evidence
-    .fetchesOf(exchange)
-    .some((fetch) => fetch.person === 'guest' && fetch.status === 403 && overlap(fetch, exchange));
   return (
-    (exchange.file.audience === 'preview' && isSourceRefused) ||
     cannotCompare ||
     isSilent(exchange) ||
     wouldMix(evidence, exchange) ||
