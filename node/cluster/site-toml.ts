@@ -18,6 +18,7 @@ import { effectiveRulesOf } from '../../protocol/sites/effective-rules.ts';
 import { filesPathOf } from '../../protocol/sites/file-hosts.ts';
 import { withFolder } from '../../protocol/sites/folders.ts';
 import { routesOf } from '../../protocol/sites/origins.ts';
+import { SITE_HOST } from '../config/kinds.ts';
 import { certificateKeys } from './acme-toml.ts';
 import { checkOnlyFolders, readFolders } from './folder-toml.ts';
 import { checkRoutes, withAuthorities } from './origin-toml.ts';
@@ -53,10 +54,7 @@ const FIELDS = {
     /^[a-z0-9][a-z0-9._-]{0,63}$/,
     'at most 64 lower-case letters, digits, dots, underscores and hyphens',
   ),
-  hosts: listOf(
-    textLike(/^(\*|[a-z0-9._-]{1,253})$/, 'a host name in lower case without scheme and port, or "*"'),
-    HOSTS_MAX,
-  ),
+  hosts: listOf(textLike(SITE_HOST, 'a host name in lower case without scheme and port, or "*"'), HOSTS_MAX),
   origin: v.lazy((raw) =>
     Array.isArray(raw)
       ? v.pipe(

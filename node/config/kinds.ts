@@ -66,7 +66,8 @@ const matching = (pattern: RegExp, expected: string) => (raw: unknown) => {
 
 const parseName = matching(NAME, 'expected 1 to 63 letters, digits, dots and hyphens');
 
-const SITE_HOST = /^(?:\*|[a-z0-9._-]{1,253})$/;
+/** An entry of a site's `hosts`. */
+export const SITE_HOST = /^(?:\*|[a-z0-9._-]{1,253})$/;
 const parseHost = matching(/^[\w.:[\]$-]{1,253}$/, 'expected a host name such as origin.example.net');
 
 function checkedUrl(raw: unknown, protocols: RegExp, expected: string): string {

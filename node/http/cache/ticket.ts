@@ -3,8 +3,8 @@ import { asksAlike } from '../../../protocol/sites/periods.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from './context.ts';
 
-// A purge, a write or a move of its site can overtake a request. So each request takes a *ticket* before it is sent, its body
-// carries that, and `ReplicaIndex.since` tells what has happened after it.
+// A purge, a write or a move of its site can overtake a request. So each request takes a *ticket* before it is sent, and its
+// response keeps the ticket. `ReplicaIndex.since` returns the events that came after a ticket.
 //
 // Two clients read a file while it arrives, and a PUT replaces it with other bytes under the same ETag. If the origin now
 // breaks off, the ticket shows the write. The ETag then no longer names the bytes so far, and no range may continue them.

@@ -96,7 +96,7 @@ export class Outsiders {
     const isFile = firstOf(headers, 'last-modified') !== undefined && !isProvisional(headers);
     const isOfPage = hasFileTrait(resolved.key, 'part') || formatOf(resolved.path, headers) === 'html';
     const isPaused = deps.clock.monotonic() < (this.#pausedUntil.get(resolved.site.id) ?? 0);
-    // The child confirms what it stores, through this PoP.
+    // Skip a fill for a child, because the child starts the confirmation when it has stored the response.
     if (isFile && isOfPage && !isPaused && !isForChild) this.confirm(resolved, stored);
   }
 

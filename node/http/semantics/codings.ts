@@ -57,7 +57,7 @@ export function withOriginTags(raw: readonly string[]): readonly string[] {
   const hasRange = raw.some((text, at) => at % 2 === 0 && text.toLowerCase() === 'range');
   const condition = hasRange ? /^if-none-match$/i : /^if(?:-(?:none-)?match)?$/i;
   return raw.map((text, at) =>
-    at % 2 === 1 && condition.test(raw[at - 1]!) ? text.replace(FORM_SUFFIX, '"') : text,
+    at % 2 === 1 && condition.test(raw[at - 1] ?? '') ? text.replace(FORM_SUFFIX, '"') : text,
   );
 }
 
